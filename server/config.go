@@ -248,3 +248,6 @@ func (c *Config) walDirectory() string {
 	}
 	return filepath.Join(c.directory(), "member", "wal")
 }
+
+// servesProfiles reports whether the client ports serve /debug/pprof/.
+func (c *Config) servesProfiles() bool { return c.EnablePprof || c.LogLevel == "debug" }

@@ -84,6 +84,9 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	defer stop()
 	context.AfterFunc(ctx, func() { time.AfterFunc(secondSignal, stop) })
 	logStart(c, logger)
+	if !c.servesProfiles() {
+		runtime.MemProfileRate = 0 // the samples cost a hundredth of the CPU time of writes
+	}
 	garbage := startCollector()
 	m, err := Start(ctx, c, logger)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 func (m *Member) serve() error {
 	maxMessage := int(m.config.MaxRequestBytes) + messageSlack
 	served := web.Options{Variables: m.variables, Metrics: m.counts.Handler(), Counts: m.counts, Gateway: m.config.EnableGRPCGateway, MaxRequest: maxMessage, Origins: m.config.CORS, Hosts: m.config.HostWhitelist,
-		Profiles: m.config.EnablePprof || m.config.LogLevel == "debug"}
+		Profiles: m.config.servesProfiles()}
 	if m.config.servesConsole() {
 		served.ConsolePaths = console.Paths
 		served.Console = console.New(console.Options{Members: m.clientURLs, OwnListeners: len(m.config.ListenConsoleURLs) > 0})
@@ -33,16 +33,19 @@ func (m *Member) serve() error {
 		return err
 	}
 	m.rpc, err = rpc.NewServer(rpc.Options{
-		Methods:        methods,
-		NewState:       access.NewConnState,
-		Ended:          m.service.Ended,
-		Web:            web.Client(m.service, served),
-		Latency:        extensive,
-		OnBurstHandled: m.service.Kick,
-		SlowAfter:      m.config.WarningUnaryDuration,
-		Slow:           slow.note,
-		Trace:          trace,
-		Refused:        m.listeners.refused,
+		Methods:  methods,
+		NewState: access.NewConnState,
+		Ended:    m.service.Ended,
+		Web:      web.Client(m.service, served),
+		Latency:  extensive,
+		OnBurstHandled: func() {
+			m.passwords.GiveWay()
+			m.service.Kick()
+		},
+		SlowAfter: m.config.WarningUnaryDuration,
+		Slow:      slow.note,
+		Trace:     trace,
+		Refused:   m.listeners.refused,
 		Limits: rpc.Limits{
 			MaxConnections:    m.listeners.shares.Clients,
 			MaxStreams:        m.config.streams(),

@@ -67,8 +67,9 @@ type Keeper struct {
 		used    bool // a hash was computed lately
 		raised  bool // lendProcessors runs
 	}
-	stop    chan struct{} // closed by Close
-	lending sync.WaitGroup
+	requests activity
+	stop     chan struct{} // closed by Close
+	lending  sync.WaitGroup
 }
 
 // New returns a Keeper.
@@ -148,6 +149,10 @@ func (k *Keeper) affordable(hash []byte, most int) bool {
 	return ok && cost <= max(most, k.options.Cost)
 }
 
+// GiveWay is called when the member handles reads or writes. For a moment, hashes then leave more of
+// the CPU to other threads. It is cheap, and never blocks.
+func (k *Keeper) GiveWay() { k.requests.note() }
+
 // pause returns the function that is called after each round of a hash. It yields the CPU,
 // and returns why the hash is not needed any more.
 func (k *Keeper) pause(ctx context.Context) func() error {
@@ -156,7 +161,7 @@ func (k *Keeper) pause(ctx context.Context) func() error {
 		if k.closed() {
 			return ErrClosed
 		}
-		cpu.yield()
+		cpu.yield(&k.requests)
 		return ctx.Err()
 	}
 }

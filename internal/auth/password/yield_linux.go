@@ -26,22 +26,27 @@ type yields struct {
 }
 
 // yield lets other threads that wait for this CPU run first, and rests if there was one. So reads and
-// writes do not wait behind each round of a hash. sched_yield is a system call that the Go runtime
-// knows of: the runtime stops all goroutines at times, and must not wait for a thread that has yielded.
+// writes do not wait behind each round of a hash. Without recent requests it does not rest: an idle
+// runtime sleeps for a millisecond at least, and the other thread is often another hash.
+//
+// sched_yield is a system call that the Go runtime knows of:
+// the runtime stops all goroutines at times, and must not wait for a thread that has yielded.
 //
 // The threads of other programs run for milliseconds each. If the hash yielded after each of its rounds
 // of 50 microseconds, a login beside them would take seconds.
 //
 // A lower priority of the thread would let others run first, too. But it would hold up the whole
 // member then: on a busy machine a thread of the lowest priority does not run for up to a second.
-func (y *yields) yield() {
+func (y *yields) yield(requests *activity) {
 	began := time.Now()
 	if began.Before(y.next) {
 		return
 	}
 	_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0)
 	if time.Since(began) > crowded {
-		time.Sleep(rest)
+		if requests.recent(began) {
+			time.Sleep(rest)
+		}
 		now := time.Now()
 		y.next = now.Add(now.Sub(began) / mostAway)
 	}

@@ -11,4 +11,4 @@ const share = 4
 type yields struct{}
 
 // yield lets other goroutines run first. Other threads do not.
-func (*yields) yield() { runtime.Gosched() }
+func (*yields) yield(*activity) { runtime.Gosched() }

@@ -1,0 +1,32 @@
+package password
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// recently is how long a request counts as a sign that more will follow.
+const recently = 20 * time.Millisecond
+
+// activity records that requests are handled. The requests read no clock for it. Any goroutine may
+// use it.
+type activity struct {
+	noted atomic.Bool
+	seen  atomic.Pointer[time.Time] // when recent has last found noted set
+}
+
+// note records a request.
+func (a *activity) note() {
+	if !a.noted.Load() {
+		a.noted.Store(true)
+	}
+}
+
+// recent reports whether there was a request since the last call, or shortly before now.
+func (a *activity) recent(now time.Time) bool {
+	if a.noted.Swap(false) {
+		a.seen.Store(new(now))
+	}
+	seen := a.seen.Load()
+	return seen != nil && now.Sub(*seen) < recently
+}
