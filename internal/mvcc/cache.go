@@ -22,10 +22,11 @@ type cache struct {
 	budget int64
 	mu     struct {
 		sync.Mutex
-		queue []*version // a ring: count versions from head on
-		head  int
-		count int
-		bytes int64
+		queue  []*version // a ring: count versions from head on
+		head   int
+		count  int
+		bytes  int64
+		misses uint // of wants, while the cache was full
 	}
 }
 
@@ -41,6 +42,21 @@ func (c *cache) get(v *version) []byte {
 		x.used.Store(true)
 	}
 	return x.kv
+}
+
+// admitEvery is the number of misses for which a full cache takes one value. So a value that is read
+// often enters soon, and most values that are read once cause no garbage and no eviction.
+const admitEvery = 7
+
+// wants reports whether the value of v should be cached after a miss.
+func (c *cache) wants(v *version) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.bytes+int64(v.size)+valueOverhead <= c.budget {
+		return true
+	}
+	c.mu.misses++
+	return c.mu.misses%admitEvery == 0
 }
 
 // put caches kv, which was read from the store, as the value of v. The cache owns kv from then

@@ -5,6 +5,18 @@ package mvcc
 type keys struct {
 	bytes []byte
 	ends  []uint32 // the i-th key ends here
+	// shared means that a published node has the same memory. The first change copies it.
+	shared bool
+}
+
+// share returns keys with the same memory. k must not change afterwards.
+func (k *keys) share() keys { return keys{k.bytes, k.ends, true} }
+
+// unshare copies shared memory, with space for n more keys that have size bytes together.
+func (k *keys) unshare(n, size int) {
+	if k.shared {
+		*k = k.clone(0, k.len()+n, size)
+	}
 }
 
 func (k *keys) len() int { return len(k.ends) }
@@ -37,6 +49,7 @@ func (k *keys) find(key string) int {
 
 // insert inserts key as the i-th key.
 func (k *keys) insert(i int, key string) {
+	k.unshare(1, len(key))
 	at, old, n := int(k.begin(i)), len(k.bytes), uint32(len(key))
 	k.bytes = append(k.bytes, key...)
 	if at < old {
@@ -53,6 +66,7 @@ func (k *keys) insert(i int, key string) {
 
 // remove removes the i-th key.
 func (k *keys) remove(i int) {
+	k.unshare(0, 0)
 	begin, end := k.begin(i), k.ends[i]
 	k.bytes = append(k.bytes[:begin], k.bytes[end:]...)
 	k.ends = append(k.ends[:i], k.ends[i+1:]...)
@@ -69,6 +83,7 @@ func (k *keys) cut(n int) {
 
 // append adds the keys of o, which are greater.
 func (k *keys) append(o *keys) {
+	k.unshare(o.len(), o.size())
 	base := uint32(len(k.bytes))
 	k.bytes = append(k.bytes, o.bytes...)
 	for _, end := range o.ends {

@@ -173,19 +173,3 @@ func (k *Keyspace) readCold(list []*found, buf []byte) ([]byte, error) {
 	})
 	return buf, err
 }
-
-// atOnce is like load, but does not wait for a disk. It returns nil if the record is not in memory,
-// or is too large for the goroutine of a connection.
-func (k *Keyspace) atOnce(v *version) ([]byte, error) {
-	if v.size > maxInlineBytes {
-		return nil, nil
-	}
-	if kv := k.cache.get(v); kv != nil || v.size == 0 {
-		return kv, nil
-	}
-	kv := k.store.RecordAtOnce(v.revision(), int(v.size))
-	if kv != nil {
-		k.cache.put(v, kv)
-	}
-	return kv, nil
-}

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -34,6 +35,18 @@ func appendKeyValue[K, V ~string | ~[]byte](b []byte, key K, create, mod, count 
 		b = append(b, value...)
 	}
 	return appendInt(b, fieldLease, lease)
+}
+
+// newKeyValue returns the same bytes as appendKeyValue, in memory of their own.
+func newKeyValue(key []byte, create, mod, count int64, value []byte, lease int64) []byte {
+	b := appendKeyValue(make([]byte, 0, 256), key, create, mod, count, "", 0)
+	if len(value) > 0 {
+		b = protowire.AppendTag(b, fieldValue, protowire.BytesType)
+		b = protowire.AppendVarint(b, uint64(len(value)))
+	}
+	at := len(b)
+	b = appendInt(b, fieldLease, lease)
+	return bytes.Join([][]byte{b[:at], value, b[at:]}, nil) // unlike make, Join does not clear the memory first
 }
 
 func appendInt(b []byte, f protowire.Number, v int64) []byte {

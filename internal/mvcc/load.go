@@ -233,7 +233,7 @@ func (b *builder) packed() bool {
 
 // flush makes a node from next: a leaf, or an inner node.
 func (b *builder) flush() {
-	n := b.w.part(&b.next, 0, fanout+1, 0)
+	n := b.w.part(&b.next, 0, fanout+1)
 	n.sum()
 	b.level = append(b.level, n)
 	b.next = node{keys: b.next.keys, heads: b.next.heads[:0], kids: b.next.kids[:0]}

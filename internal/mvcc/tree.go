@@ -143,26 +143,31 @@ func (w *writer) set(key string, v *version) {
 }
 
 // own returns n if it belongs to the writer. Otherwise it returns a copy that does, with space
-// for one more key.
-func (w *writer) own(n *node, room int) *node {
+// for one more child. The copy shares the keys of n: most nodes of a path only get other counts.
+func (w *writer) own(n *node) *node {
 	if n.gen == w.gen {
 		return n
 	}
-	c := w.part(n, 0, n.keys.len()+1, room)
-	c.live = n.live
+	c := &node{gen: w.gen, live: n.live, keys: n.keys.share()}
+	c.copyChildren(n, 0, n.keys.len()+1)
 	return c
 }
 
-// part copies the children of n from the i-th on. The new node has space for most children, and
-// for room more bytes of keys. The caller sets its live count.
-func (w *writer) part(n *node, i, most, room int) *node {
-	c := &node{gen: w.gen, keys: n.keys.clone(i, most, room)}
-	if n.leaf() {
-		c.heads = append(make([]*version, 0, most), n.heads[i:]...)
-	} else {
-		c.kids = append(make([]*node, 0, most), n.kids[i:]...)
-	}
+// part copies the keys and children of n from the i-th on. The new node has space for most
+// children. The caller sets its live count.
+func (w *writer) part(n *node, i, most int) *node {
+	c := &node{gen: w.gen, keys: n.keys.clone(i, most, 0)}
+	c.copyChildren(n, i, most)
 	return c
+}
+
+// copyChildren gives n the children of another node from the i-th on, with space for most.
+func (n *node) copyChildren(from *node, i, most int) {
+	if from.leaf() {
+		n.heads = append(make([]*version, 0, most), from.heads[i:]...)
+	} else {
+		n.kids = append(make([]*node, 0, most), from.kids[i:]...)
+	}
 }
 
 // sum recomputes the live count of n from its children.
@@ -180,21 +185,21 @@ func (n *node) sum() {
 
 // add adds delta to the live counts on the path to an existing key.
 func (w *writer) add(key string, delta int) {
-	w.root = w.own(w.root, 0)
+	w.root = w.own(w.root)
 	for n := w.root; ; {
 		n.live += delta
 		if n.leaf() {
 			return
 		}
 		i := n.child(key)
-		n.kids[i] = w.own(n.kids[i], 0)
+		n.kids[i] = w.own(n.kids[i])
 		n = n.kids[i]
 	}
 }
 
 // insert puts a new key into the tree, which does not have it yet.
 func (w *writer) insert(key string, v *version) {
-	w.root = w.own(w.root, len(key))
+	w.root = w.own(w.root)
 	if right := w.insertInto(w.root, key, v); right != nil {
 		left := w.root
 		w.root = &node{gen: w.gen, kids: []*node{left, right}}
@@ -217,7 +222,7 @@ func (w *writer) insertInto(n *node, key string, v *version) (right *node) {
 		n.heads = insertAt(n.heads, i, v)
 	} else {
 		i = n.child(key)
-		n.kids[i] = w.own(n.kids[i], len(key))
+		n.kids[i] = w.own(n.kids[i])
 		split := w.insertInto(n.kids[i], key, v)
 		if split == nil {
 			return nil
@@ -243,7 +248,7 @@ func (w *writer) split(n *node, atEnd bool) *node {
 	if atEnd {
 		m = n.keys.len() - 1
 	}
-	right := w.part(n, m, fanout+1, 0)
+	right := w.part(n, m, fanout+1)
 	right.sum()
 	n.keys.cut(m)
 	if n.leaf() {
@@ -259,10 +264,10 @@ func (w *writer) split(n *node, atEnd bool) *node {
 
 // remove takes a dead key out of the tree.
 func (w *writer) remove(key string) {
-	w.root = w.own(w.root, 0)
+	w.root = w.own(w.root)
 	w.removeFrom(w.root, key)
 	for len(w.root.kids) == 1 {
-		w.root = w.own(w.root.kids[0], 0)
+		w.root = w.own(w.root.kids[0])
 	}
 }
 
@@ -277,14 +282,14 @@ func (w *writer) removeFrom(n *node, key string) {
 		return
 	}
 	i := n.child(key)
-	n.kids[i] = w.own(n.kids[i], 0)
+	n.kids[i] = w.own(n.kids[i])
 	kid := n.kids[i]
 	w.removeFrom(kid, key)
 	switch {
 	case kid.keys.len() == 0 && len(n.kids) > 1:
 		n.drop(i)
 	case i > 0 && kid.small(n.kids[i-1]):
-		left := w.own(n.kids[i-1], kid.keys.size())
+		left := w.own(n.kids[i-1])
 		first := left.keys.len()
 		left.keys.append(&kid.keys)
 		if !left.leaf() {

@@ -169,8 +169,7 @@ func (u *Update) Put(key, val []byte, lease int64) {
 		create, count, was = old.create, old.count+1, old.lease()
 	}
 	v := newVersion(rev, create, count, lease)
-	b := make([]byte, 0, len(key)+len(val)+maxKeyValueOverhead)
-	kv := appendKeyValue(b, key, create, rev.Main, count, val, lease)
+	kv := newKeyValue(key, create, rev.Main, count, val, lease)
 	v.size = uint32(len(kv))
 	at := fieldSize(len(key)) - len(key) // where the key is in the record
 	v.cached.Store(&value{kv: kv})       // not in the cache's queue, so it stays until Publish

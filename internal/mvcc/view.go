@@ -87,12 +87,12 @@ func (v *View) fresh(revision int64) error {
 
 // RangeCached answers a request from memory, including the page cache of the kernel. It returns
 // false if a value is not there, or if the read would take too long for the goroutine of a
-// connection.
-func (v *View) RangeCached(r *etcdserverpb.RangeRequest) (Result, bool, error) {
+// connection. The records are valid until s is released.
+func (v *View) RangeCached(r *etcdserverpb.RangeRequest, s *Scratch) (Result, bool, error) {
 	if len(r.RangeEnd) > 0 && !v.small(r) {
 		return Result{}, false, nil
 	}
-	res, ok, err := v.read(r, v.keyspace.atOnce)
+	res, ok, err := v.read(r, func(ver *version) ([]byte, error) { return v.keyspace.atOnce(ver, s), nil })
 	if err := v.fresh(r.Revision); err != nil {
 		return Result{}, true, err
 	}
@@ -282,7 +282,7 @@ func (v *View) readOne(r *etcdserverpb.RangeRequest, rev int64, load loader) (Re
 	if ver == nil {
 		return Result{}, true, nil
 	}
-	list := [1]found{{key: string(r.Key), version: ver}}
+	list := [1]found{{key: view(r.Key), version: ver}}
 	if r.KeysOnly && r.SortTarget != etcdserverpb.RangeRequest_VALUE {
 		stripValues(list[:], false)
 	} else {

@@ -9,9 +9,9 @@ import (
 // The buffers of large messages are used again. As garbage they would cost more than the rest of
 // their call: each garbage collection visits the whole index of a member.
 
-// Buffers have sizes from 32 KiB to 4 MiB, as powers of two. Smaller and larger ones are not kept.
+// Buffers have sizes from 16 KiB to 4 MiB, as powers of two. Smaller and larger ones are not kept.
 const (
-	leastBuffer = 15
+	leastBuffer = 14
 	mostBuffer  = 22
 )
 

@@ -28,7 +28,7 @@ func (s *Stream) Offer(messages []byte, n, budget int) bool {
 	}
 	for len(rest) > 0 { // in pieces, so that the memory of sent pieces is freed
 		piece := rest[:min(len(rest), maxFrame)]
-		c.queueLocked(call, append([]byte(nil), piece...))
+		c.queueLocked(call, append(takeBuffer(len(piece)), piece...))
 		rest = rest[len(piece):]
 	}
 	st := c.mu.counters.of(call.m)

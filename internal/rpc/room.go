@@ -26,7 +26,7 @@ type roomCall struct {
 // wait for the client or are being made, it returns false, and ready is called when the reply
 // may be made. It is called under the connection's lock, so it must only pass work on. It is
 // not called if the call ends before that. The call must have been kept. A LocalCall asks for
-// room on the connection of its HTTP/2 request.
+// room on the connection of its HTTP/2 request. If ready is nil, the call does not wait for room.
 func (call *Call) ReserveReply(size int, ready func()) bool {
 	c := call.conn
 	if c.local != nil {
@@ -42,9 +42,10 @@ func (call *Call) ReserveReply(size int, ready func()) bool {
 		r.promised += size
 		call.promised = size
 		return true
+	case ready != nil:
+		call.waitsForRoom = true
+		r.waiting = append(r.waiting, roomCall{call, size, ready})
 	}
-	call.waitsForRoom = true
-	r.waiting = append(r.waiting, roomCall{call, size, ready})
 	return false
 }
 

@@ -85,6 +85,9 @@ func (c *Conn) takeLocked() {
 	if len(o.sending) > 0 {
 		return
 	}
+	if len(o.out) == 0 { // queued DATA follows the control frames without a second copy
+		o.out, o.ctl = append(o.out, o.ctl...), o.ctl[:0]
+	}
 	c.pumpLocked()
 	if len(o.ctl)+len(o.out) == 0 {
 		return

@@ -18,9 +18,7 @@ import (
 // estimate refuses requests with an answer too large to be sent.
 
 const (
-	// smallVisits and wholeVisits limit the index entries that the goroutine of a connection
-	// visits, for replies up to smallReply and up to wholeReply.
-	smallVisits = 64
+	// wholeVisits limits the index entries that the goroutine of a connection visits for an estimate.
 	wholeVisits = 512
 	// maxHeavyWrites limits the pending writes with answers that hold more than heavyList bytes
 	// of lists in memory, because they are sorted or filtered.
@@ -28,19 +26,26 @@ const (
 	heavyList      = 1 << 20
 )
 
-// admit reports whether a write may be proposed now. fits estimates the reads for its answer.
-// If admit returns false, a worker calls again when the reply has room, or fails the call if
-// check returns an error before that.
-func (s *Service) admit(c *rpc.Call, fits func(*mvcc.View, *mvcc.Room) bool, check func() error, again func()) bool {
-	v, room := s.c.Machine.View().Keys, mvcc.Room{Bytes: smallReply, Visits: smallVisits}
-	if fits(v, &room) {
-		return true
+// replyEstimate is the room that the reply of a write needs.
+type replyEstimate struct {
+	bytes int
+	large bool // the estimate was given up, and a worker must check the request
+}
+
+// admit reports whether a write may be proposed now. fits estimates the reads for its answer. If
+// admit returns false, the caller passes the estimate to admitLater.
+func (s *Service) admit(c *rpc.Call, fits func(*mvcc.View, *mvcc.Room) bool) (replyEstimate, bool) {
+	room := mvcc.Room{Bytes: wholeReply, Visits: wholeVisits}
+	if !fits(s.c.Machine.View().Keys, &room) {
+		return replyEstimate{wholeReply, true}, false
 	}
-	room = mvcc.Room{Bytes: wholeReply, Visits: wholeVisits}
-	size, large := wholeReply, !fits(v, &room)
-	if !large {
-		size -= int(room.Bytes)
-	}
+	size := wholeReply - int(room.Bytes)
+	return replyEstimate{bytes: size}, size <= smallReply || c.Keep().ReserveReply(size, nil)
+}
+
+// admitLater keeps the payload of a write. When the reply has room, a worker calls again, or fails
+// the call if check returns an error.
+func (s *Service) admitLater(c *rpc.Call, e replyEstimate, check func() error, again func()) {
 	c.KeepPayload()
 	job := func() {
 		if err := check(); err != nil {
@@ -51,13 +56,12 @@ func (s *Service) admit(c *rpc.Call, fits func(*mvcc.View, *mvcc.Room) bool, che
 		s.Kick()
 	}
 	switch {
-	case !c.ReserveReply(size, func() { s.workers.enqueue(c, job) }):
-		return false
-	case large:
+	case !c.ReserveReply(e.bytes, func() { s.workers.enqueue(c, job) }):
+	case e.large:
 		s.workers.do(c, job)
-		return false
+	default: // the client has read since admit
+		again()
 	}
-	return true
 }
 
 // checkAnswer refuses a transaction if its answer would be too large to be sent, or to be

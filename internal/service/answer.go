@@ -44,7 +44,7 @@ func newAnswer(op protowire.Number, h pbwire.Header, r *machine.Result) *answer 
 func (a *answer) SizeVT() int {
 	if a.size == 0 {
 		a.sizes = a.few[:0]
-		a.size = a.sizeOf(a.op, &a.header, a.result)
+		a.size = a.sizeOf(a.op, a.header, a.result)
 	}
 	return a.size
 }
@@ -60,13 +60,13 @@ func (a *answer) MarshalToSizedBufferVT(b []byte) (int, error) {
 // writeTo writes the message to p.
 func (a *answer) writeTo(p *pieces) error {
 	w := answerWriter{p, a.sizes}
-	return w.write(a.op, &a.header, a.result)
+	return w.write(a.op, a.header, a.result)
 }
 
 // load reads the records of all listings. The size stays the same.
 func (a *answer) load() error { return a.result.Load() }
 
-func (a *answer) sizeOf(op protowire.Number, h *pbwire.Header, r *machine.Result) int {
+func (a *answer) sizeOf(op protowire.Number, h pbwire.Header, r *machine.Result) int {
 	n := sizeField(h.Size())
 	switch op {
 	case opRange:
@@ -122,11 +122,11 @@ func opOf(o *machine.OpResult) protowire.Number {
 
 // headerOf returns the header of an operation's response. It has only the revision; that of a
 // nested transaction is empty.
-func headerOf(o *machine.OpResult) *pbwire.Header {
+func headerOf(o *machine.OpResult) pbwire.Header {
 	if o.Txn != nil {
-		return &pbwire.Header{}
+		return pbwire.Header{}
 	}
-	return &pbwire.Header{Revision: o.Revision}
+	return pbwire.Header{Revision: o.Revision}
 }
 
 // answerWriter writes an answer. sizes has the remaining sizes.
@@ -135,7 +135,7 @@ type answerWriter struct {
 	sizes []int
 }
 
-func (w *answerWriter) write(op protowire.Number, h *pbwire.Header, r *machine.Result) error {
+func (w *answerWriter) write(op protowire.Number, h pbwire.Header, r *machine.Result) error {
 	w.buf = h.AppendTo(w.buf)
 	switch op {
 	case opRange:
@@ -175,6 +175,9 @@ func (w *answerWriter) write(op protowire.Number, h *pbwire.Header, r *machine.R
 
 // records writes a repeated field of records. It reads the records of a listing one by one.
 func (p *pieces) records(field protowire.Number, records [][]byte, later *mvcc.Listing) error {
+	if len(records) == 0 && later == nil {
+		return nil
+	}
 	add := func(record []byte) error {
 		p.buf = protowire.AppendTag(p.buf, field, protowire.BytesType)
 		p.buf = protowire.AppendBytes(p.buf, record)

@@ -40,6 +40,9 @@ func checkTxn(r *etcdserverpb.TxnRequest, most int) error {
 		return err
 	}
 	for _, branch := range [][]*etcdserverpb.RequestOp{r.Success, r.Failure} {
+		if len(branch) == 0 || len(branch) == 1 && branch[0].GetRequestTxn() == nil {
+			continue // a conflict needs two operations
+		}
 		if _, err := writesOf(branch); err != nil {
 			return err
 		}

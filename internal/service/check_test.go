@@ -95,7 +95,7 @@ func TestReplicatedRequest_HasTheOriginalPayload(t *testing.T) {
 	payload, err := put.MarshalVT()
 	require.NoError(t, err)
 	for _, by := range []auth.Subject{{}, {User: "alice", Revision: 300}} {
-		data, message := appendReplicated(nil, requestPut.field, payload, 1<<63+5, by)
+		data, message := encodeReplicated(requestPut.field, payload, 1<<63+5, by)
 		require.Equal(t, payload, message)
 		r := &pb.InternalRaftRequest{}
 		require.NoError(t, r.UnmarshalVT(data))

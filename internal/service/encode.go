@@ -1,6 +1,8 @@
 package service
 
 import (
+	"bytes"
+
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"etcd.alt/internal/auth"
@@ -11,15 +13,12 @@ import (
 // fieldHeader is the field of the replicated request's header.
 const fieldHeader = 100
 
-// appendReplicated appends the replicated request with an encoded message in a field, a request
+// encodeReplicated returns the replicated request with an encoded message in a field, a request
 // ID and the user. It also returns the part of the result that has the message.
-func appendReplicated(b []byte, field protowire.Number, message []byte, id uint64, by auth.Subject) (request, inside []byte) {
-	if b == nil {
-		b = make([]byte, 0, len(message)+32+len(by.User))
-	}
-	b = protowire.AppendTag(b, field, protowire.BytesType)
-	b = protowire.AppendBytes(b, message)
-	end := len(b)
+func encodeReplicated(field protowire.Number, message []byte, id uint64, by auth.Subject) (request, inside []byte) {
+	b := protowire.AppendTag(make([]byte, 0, 128), field, protowire.BytesType)
+	b = protowire.AppendVarint(b, uint64(len(message)))
+	begin, end := len(b), len(b)+len(message)
 	size := pbwire.SizeUint(1, id) + pbwire.SizeUint(3, by.Revision)
 	if by.User != "" {
 		size += sizeField(len(by.User))
@@ -32,7 +31,8 @@ func appendReplicated(b []byte, field protowire.Number, message []byte, id uint6
 		b = protowire.AppendString(b, by.User)
 	}
 	b = pbwire.AppendUint(b, 3, by.Revision)
-	return b, b[end-len(message) : end : end]
+	request = bytes.Join([][]byte{b[:begin], message, b[begin:]}, nil) // unlike make, Join does not clear the memory first
+	return request, request[begin:end:end]
 }
 
 // sizeField returns the size of a length-delimited field of n bytes.

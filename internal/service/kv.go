@@ -60,7 +60,9 @@ func (s *Service) readRange(c *rpc.Call, r *etcdserverpb.RangeRequest, kept bool
 		fail(c, err)
 		return
 	}
-	res, ok, err := view.Keys.RangeCached(r)
+	var scratch mvcc.Scratch
+	defer scratch.Release()
+	res, ok, err := view.Keys.RangeCached(r, &scratch)
 	switch {
 	case err != nil && !outdated(err):
 		s.counts.ranged(c, began, err)
@@ -164,10 +166,11 @@ func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, ad
 		fail(c, err)
 		return
 	}
-	if r.PrevKv && !admitted && !s.admit(c,
-		func(v *mvcc.View, room *mvcc.Room) bool { return machine.FitsPut(v, r, room) },
-		func() error { return nil }, func() { s.putAgain(c, caughtUp, true) }) {
-		return
+	if r.PrevKv && !admitted {
+		if e, ok := s.admit(c, func(v *mvcc.View, room *mvcc.Room) bool { return machine.FitsPut(v, r, room) }); !ok {
+			s.admitLater(c, e, func() error { return nil }, func() { s.putAgain(c, caughtUp, true) })
+			return
+		}
 	}
 	s.propose(c, requestPut, by.Subject, answerPut)
 }
@@ -215,10 +218,11 @@ func (s *Service) beginDelete(c *rpc.Call, r *etcdserverpb.DeleteRangeRequest, c
 		fail(c, err)
 		return
 	}
-	if r.PrevKv && !admitted && !s.admit(c,
-		func(v *mvcc.View, room *mvcc.Room) bool { return machine.FitsDelete(v, r, room) },
-		func() error { return s.checkDelete(c) }, func() { s.deleteAgain(c, caughtUp, true) }) {
-		return
+	if r.PrevKv && !admitted {
+		if e, ok := s.admit(c, func(v *mvcc.View, room *mvcc.Room) bool { return machine.FitsDelete(v, r, room) }); !ok {
+			s.admitLater(c, e, func() error { return s.checkDelete(c) }, func() { s.deleteAgain(c, caughtUp, true) })
+			return
+		}
 	}
 	s.propose(c, requestDeleteRange, by.Subject, answerDelete)
 }
@@ -313,12 +317,14 @@ func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload [
 		fail(c, err)
 		return
 	}
-	if !admitted && (readsForAnswer(r.Success) || readsForAnswer(r.Failure)) && !s.admit(c,
-		func(v *mvcc.View, room *mvcc.Room) bool {
+	if !admitted && (readsForAnswer(r.Success) || readsForAnswer(r.Failure)) {
+		fits := func(v *mvcc.View, room *mvcc.Room) bool {
 			return machine.Fits(v, r.Success, room) && machine.Fits(v, r.Failure, room)
-		},
-		func() error { return s.checkTxnAnswer(c) }, func() { s.txnAgain(c, caughtUp, true) }) {
-		return
+		}
+		if e, ok := s.admit(c, fits); !ok {
+			s.admitLater(c, e, func() error { return s.checkTxnAnswer(c) }, func() { s.txnAgain(c, caughtUp, true) })
+			return
+		}
 	}
 	s.proposePayload(c, requestTxn, payload, by.Subject, answerTxnWrite)
 }

@@ -364,7 +364,7 @@ func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, 
 		s.c.Admitted()
 	}
 	id := s.proposer.NewID()
-	data, message := appendReplicated(nil, what.field, payload, id, by)
+	data, message := encodeReplicated(what.field, payload, id, by)
 	if len(data) > s.c.MaxRequestBytes {
 		fail(c, errs.RequestTooLarge)
 		return

@@ -40,8 +40,8 @@ func (r *reader) Record(rev Revision, buf []byte) (value []byte, tombstone bool,
 	return value, tombstone, err
 }
 
-// RecordAtOnce returns a record of about size bytes if that needs no wait for a disk, else nil. The slice belongs to the caller.
-func (r *reader) RecordAtOnce(rev Revision, size int) []byte {
+// RecordAtOnce appends a record to buf. It returns nil if the read would wait for a disk.
+func (r *reader) RecordAtOnce(rev Revision, buf []byte) []byte {
 	if r.enter() != nil {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (r *reader) RecordAtOnce(rev Revision, size int) []byte {
 	if !ok {
 		return nil
 	}
-	return append(make([]byte, 0, size), one.Value...)
+	return append(buf, one.Value...)
 }
 
 func (r *reader) record(rev Revision, buf []byte) (value []byte, tombstone bool, err error) {
