@@ -76,11 +76,11 @@ SEEDS    ?= 500
 CLUSTERS ?= $(SEEDS)
 SEED     ?= 1
 sim: ## the simulator: SEEDS members alone and CLUSTERS clusters, from SEED on
-	SIM_SEEDS=$(SEEDS) SIM_CLUSTERS=$(CLUSTERS) SIM_TWICE=50 SIM_SEED=$(SEED) $(GO) test ./internal/sim -run 'TestSeeds|TestClusters' -count=1 -v -timeout 10h
+	SIM_SEEDS=$(SEEDS) SIM_CLUSTERS=$(CLUSTERS) SIM_TWICE=50 SIM_SEED=$(SEED) $(GO) test ./test/sim -run 'TestSeeds|TestClusters' -count=1 -v -timeout 10h
 
 IMAGES ?= 5000
 images: ## the disks that IMAGES power cuts leave of a loaded member
-	SIM_IMAGES=$(IMAGES) $(GO) test ./internal/sim -run TestCrashImages -count=1 -v -timeout 1h
+	SIM_IMAGES=$(IMAGES) $(GO) test ./test/sim -run TestCrashImages -count=1 -v -timeout 1h
 
 planted: ## the simulator must find the bugs that are planted for it
 	./scripts/planted

@@ -27,8 +27,8 @@ import (
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // history is a state machine, its log, and the hashes of each revision while it was the newest: a

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // The state of a member was corrupt, and was replaced. Its archive is renamed once, whenever its disk is there, and wherever

@@ -15,8 +15,8 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // upstreams returns the path of a snapshot that etcdctl 3.7.1 saved from a member of upstream.

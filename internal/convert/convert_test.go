@@ -22,11 +22,11 @@ import (
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/member"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/state"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/upstream"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // left returns a disk with what a member of upstream 3.7.1 has left, in data/member. The files are

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/member"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // Take returns a received store, and Switch puts it in force later. In between, the same

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/segment"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // damageFile writes values to the store and flips a bit in the middle of the

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/member"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // failFrom makes a disk fail after the given number of calls: for ever, or for one call. Opens and reads never fail. hit ends the

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/member"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 func openMember(t *testing.T, fs *disk.FS, self uint64) *Data {

@@ -10,8 +10,8 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // BenchmarkPuts applies batches of 100 puts over 10,000 keys: without leases, and

@@ -10,8 +10,8 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // A physical compaction is done when its own records are deleted. Later compactions

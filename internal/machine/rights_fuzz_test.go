@@ -18,9 +18,9 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
-	"etcd.alt/internal/sim/policy"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
+	"etcd.alt/test/sim/policy"
 )
 
 // worldCases is the number of requests for one machine. The next machine begins

@@ -7,8 +7,8 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // ReadTxn returns ErrStale if a sweep has deleted records of the view, in

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 func TestApply_RequestsOfOtherVersions(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/errs"
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // told is a copy of a Change.

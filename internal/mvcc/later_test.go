@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // owed is a listing that is read later, and its expected result.

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 type mem struct {

@@ -15,9 +15,9 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/machine"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // released returns a disk with a data directory of the first released version in

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // history is a keyspace to which changes can be added.

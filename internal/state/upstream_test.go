@@ -17,9 +17,9 @@ import (
 
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/machine"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // recorded returns a snapshot that a member of upstream 3.7.1 has sent to a joining one: its message,

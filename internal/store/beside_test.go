@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/segment"
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // Batches, deletions, flushes, rewrites, copies and readers run beside each other, in a store whose oldest records still move from format 2.

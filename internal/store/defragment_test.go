@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // noise returns a value that does not compress.

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/segment"
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 var faultSeeds = flag.Uint64("fault-seeds", 4, "seeds of the test of faults of the disk")

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/segment"
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // A store of format 2 is read at once, and its records move into segments. A crash during the move loses nothing.

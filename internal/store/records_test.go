@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/segment"
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // A flush may write the records of a batch into a segment before the engine has their entries. The segment is not replaced without them.

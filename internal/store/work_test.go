@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 var workMegabytes = flag.Int("work-mb", 64, "MB of records that the test of compaction writes")

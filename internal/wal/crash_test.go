@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // model is the expected content of a Log, as a slice.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // A sync fails, and the log is opened again without a power cut. The entries, term and vote

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // The disk fails at any call: in an append, a new segment, a reset, a release, or the next start. The log is opened again, with or without

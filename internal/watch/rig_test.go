@@ -9,8 +9,8 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
 )
 
 // told is an event as the test records it.

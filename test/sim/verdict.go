@@ -9,7 +9,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/machine"
-	"etcd.alt/internal/sim/policy"
+	"etcd.alt/test/sim/policy"
 )
 
 // Checks of permissions: each answer and each refusal must follow from the policy at that

@@ -13,8 +13,8 @@ import (
 	"etcd.alt/internal/lease"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
-	"etcd.alt/internal/sim/disk"
-	"etcd.alt/internal/sim/policy"
+	"etcd.alt/test/sim/disk"
+	"etcd.alt/test/sim/policy"
 )
 
 // host is a machine with a disk, with or without a running member. All events of the member go

@@ -9,10 +9,10 @@ import (
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/state"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // All members have applied an acknowledged put, and some time passes. Then the two followers

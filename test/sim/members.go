@@ -12,7 +12,7 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/member"
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // Limits of a cluster: it has at least one voter and at most five members, and uses a limited

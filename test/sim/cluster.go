@@ -14,8 +14,8 @@ import (
 
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/member"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // The least that a seed must have done.

@@ -15,10 +15,10 @@ import (
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/state"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // TestCrashImages cuts the power of a loaded member whenever it is about to sync its log. It

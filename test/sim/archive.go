@@ -15,9 +15,9 @@ import (
 	"etcd.alt/internal/archive"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/machine"
-	"etcd.alt/internal/sim/disk"
-	"etcd.alt/internal/sim/policy"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/sim/disk"
+	"etcd.alt/test/sim/policy"
 )
 
 // Every fourth cluster has archives. Each host has an archive on a disk of its own, which can fail

@@ -22,7 +22,7 @@ func TestClusters(t *testing.T) {
 	var sum summary
 	for seed := first; seed < first+n; seed++ {
 		out, err := RunCluster(seed, nil)
-		require.NoError(t, err, "replay with: SIM_SEED=%d go test ./internal/sim -run TestClusterTrace -v", seed)
+		require.NoError(t, err, "replay with: SIM_SEED=%d go test ./test/sim -run TestClusterTrace -v", seed)
 		sum.add(out)
 		if seed < first+twice {
 			again, err := RunCluster(seed, nil)

@@ -13,7 +13,7 @@ import (
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // spot is a machine in a run with old copies. Its disk may be replaced while no member runs on

@@ -11,7 +11,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/member"
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // A run with old copies has three parts:

@@ -14,7 +14,7 @@ func TestSeedsWithUsers(t *testing.T) {
 	for seed := uint64(4); seed < 8; seed++ {
 		require.True(t, hasUsers(seed))
 		out, err := RunCluster(seed, nil)
-		require.NoError(t, err, "replay with: SIM_SEED=%d go test ./internal/sim -run TestClusterTrace -v", seed)
+		require.NoError(t, err, "replay with: SIM_SEED=%d go test ./test/sim -run TestClusterTrace -v", seed)
 		if seed < 6 {
 			again, err := RunCluster(seed, nil)
 			require.NoError(t, err)

@@ -50,7 +50,7 @@ func TestSeeds(t *testing.T) {
 	var sum Outcome
 	for seed := first; seed < first+n; seed++ {
 		out, err := Run(seed, int(steps), nil)
-		require.NoError(t, err, "replay with: SIM_SEED=%d SIM_STEPS=%d go test ./internal/sim -run TestTrace -v", seed, steps)
+		require.NoError(t, err, "replay with: SIM_SEED=%d SIM_STEPS=%d go test ./test/sim -run TestTrace -v", seed, steps)
 		sum.Crashes += out.Crashes
 		sum.Entries += out.Entries
 		sum.Acknowledged += out.Acknowledged

@@ -20,7 +20,7 @@
 //     journaling file system. A rename within a directory is one change. Bytes of a file
 //     become durable in any order, by sectors. Only some kinds of Crash tear a sector.
 //
-// The tests of packages that use the disk call it, and internal/sim. FS.Inject adds faults,
+// The tests of packages that use the disk call it, and test/sim. FS.Inject adds faults,
 // FS.SetCapacity makes a full disk, FS.Flip damages bits. Any goroutine may use an FS, because
 // the storage engine has several.
 package disk

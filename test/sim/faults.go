@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"etcd.alt/internal/sim/disk"
+	"etcd.alt/test/sim/disk"
 )
 
 // errInputOutput is the error of a failing disk.

@@ -13,7 +13,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
-	"etcd.alt/internal/sim/policy"
+	"etcd.alt/test/sim/policy"
 )
 
 // Model is a simple implementation of the keys: a list with every version of every key. It is

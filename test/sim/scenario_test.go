@@ -12,10 +12,10 @@ import (
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/state"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // site is a member of a small cluster, driven by a test.

@@ -15,10 +15,6 @@ import (
 var tools = map[string][]string{
 	"bench":                {},
 	"bench/echo":           {},
-	"internal/rooms":       {},
-	"internal/sim":         {"internal/archive", "internal/datadir", "internal/lease", "internal/store", "internal/wal", "internal/member", "internal/mvcc", "internal/machine", "internal/state", "internal/raft", "internal/replica", "internal/watch", "internal/auth", "internal/sim/disk", "internal/sim/policy"},
-	"internal/sim/disk":    {},
-	"internal/sim/policy":  {"internal/auth"},
 	"internal/srv/srvtest": {},
 	"scripts/manual":       {},
 	"scripts/module":       {},
@@ -46,12 +42,16 @@ var tools = map[string][]string{
 	"test/packages":        {"server"},
 	"test/procfile":        {"client", "test/member"},
 	"test/roll":            {"client", "test/member"},
+	"test/rooms":           {},
+	"test/sim":             {"internal/archive", "internal/datadir", "internal/lease", "internal/store", "internal/wal", "internal/member", "internal/mvcc", "internal/machine", "internal/state", "internal/raft", "internal/replica", "internal/watch", "internal/auth", "test/sim/disk", "test/sim/policy"},
+	"test/sim/disk":        {},
+	"test/sim/policy":      {"internal/auth"},
 	"test/smalldisk":       {},
 	"test/soak":            {"client", "internal/rpc", "test/member"},
 }
 
 // timeless has the packages that run in the simulator. They get the time from it.
-var timeless = []string{"internal/raft", "internal/wal", "internal/replica", "internal/machine", "internal/mvcc", "internal/lease", "internal/auth", "internal/member", "internal/store", "internal/sim", "internal/sim/disk", "internal/sim/policy", "internal/datadir", "internal/state", "internal/compactor", "internal/histogram", "internal/space", "internal/watch"}
+var timeless = []string{"internal/raft", "internal/wal", "internal/replica", "internal/machine", "internal/mvcc", "internal/lease", "internal/auth", "internal/member", "internal/store", "test/sim", "test/sim/disk", "test/sim/policy", "internal/datadir", "internal/state", "internal/compactor", "internal/histogram", "internal/space", "internal/watch"}
 
 type pkg struct {
 	ImportPath string

@@ -11,11 +11,11 @@ import (
 	"etcd.alt/internal/lease"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/raft"
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/state"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
 	"etcd.alt/internal/watch"
+	"etcd.alt/test/sim/disk"
 )
 
 // Paths of a member's files on its disk.

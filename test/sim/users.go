@@ -10,7 +10,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/machine"
-	"etcd.alt/internal/sim/policy"
+	"etcd.alt/test/sim/policy"
 )
 
 // In clusters with users, each client has a user, and rulers change users and roles all the

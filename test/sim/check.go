@@ -5,8 +5,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"etcd.alt/internal/sim/disk"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // Invariants that hold at every moment. A failed check ends the run.

@@ -15,7 +15,7 @@ func TestRestored_MembersAgreeOrStop(t *testing.T) {
 	var sum RestoredTally
 	for seed := first; seed < first+n; seed++ {
 		out, err := RunRestored(seed, nil)
-		require.NoError(t, err, "replay with: SIM_SEED=%d go test ./internal/sim -run TestRestored_Trace -v", seed)
+		require.NoError(t, err, "replay with: SIM_SEED=%d go test ./test/sim -run TestRestored_Trace -v", seed)
 		addFields(&sum, &out)
 	}
 	t.Logf("%d clusters: %+v", n, sum)
