@@ -154,7 +154,7 @@ func (w *Writer) Last() uint64 { return w.last.Load() }
 func (w *Writer) Retained() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mu.oldest == 0 || plantForgotten {
+	if w.mu.oldest == 0 {
 		return math.MaxUint64
 	}
 	return w.mu.oldest - 1

@@ -112,7 +112,7 @@ func (v *View) Check(s Subject, right Right, key, end []byte) error {
 		return nil
 	case s.Revision == 0:
 		return errs.UserEmpty
-	case s.Revision < v.Revision && !plantNoAuthRevision:
+	case s.Revision < v.Revision:
 		return errs.AuthOldRevision
 	}
 	if r := v.Rights(s.User); r == nil || !r.May(right, key, end) {

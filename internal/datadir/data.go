@@ -191,9 +191,6 @@ func (d *Data) openLog(o *Options) error {
 		err = d.blameManifest(fmt.Errorf("%s and %s do not belong together: %w", o.Store.Dir, o.Log, err))
 		return errors.Join(err, d.Log.Close())
 	}
-	if plantTwice && d.Applied.Index > d.Recovered.Prev.Index+5 {
-		d.Applied.Index--
-	}
 	return nil
 }
 

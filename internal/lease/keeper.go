@@ -259,7 +259,7 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 	}
 	// Its place in the queue stays; Look corrects it.
 	t.deadline = max(t.deadline, after(now, t.ttl))
-	if ttl = int64(t.ttl / time.Second); t.short && !plantShort {
+	if ttl = int64(t.ttl / time.Second); t.short {
 		return ttl, NeedsCheckpoint, t.writes
 	}
 	return ttl, Renewed, 0

@@ -116,7 +116,7 @@ func (n *Node) examineAppend(m *raftpb.Message, commit uint64) (*raftpb.Message,
 	prev, entries, l := m.GetIndex(), m.GetEntries(), &n.leader
 	end := prev + uint64(len(entries))
 	if !l.agrees {
-		if data := n.log.lastData(prev); data > l.shown && l.ask(data) && !plantUnproven {
+		if data := n.log.lastData(prev); data > l.shown && l.ask(data) {
 			return n.askFrom(m, data-1), nil
 		}
 		term, err := n.log.Term(prev)

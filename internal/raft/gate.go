@@ -17,7 +17,7 @@ type gate struct {
 // pass appends to out the messages that may be sent now, and keeps the others, in order.
 func (g *gate) pass(out, messages []*raftpb.Message) []*raftpb.Message {
 	for _, m := range messages {
-		if t := m.GetType(); plantGate || m.GetTerm() <= g.synced || t == raftpb.MsgPreVote || t == raftpb.MsgPreVoteResp {
+		if t := m.GetType(); m.GetTerm() <= g.synced || t == raftpb.MsgPreVote || t == raftpb.MsgPreVoteResp {
 			out = append(out, m)
 			continue
 		}

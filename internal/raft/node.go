@@ -263,9 +263,6 @@ func (n *Node) Step(m *raftpb.Message) error {
 			return nil
 		}
 	}
-	if plantOldTerm && m.GetTerm() > 0 {
-		m.Term = proto.Uint64(max(m.GetTerm(), s.Term))
-	}
 	_ = n.raw.Step(m) // the error only reports a dropped message
 	return nil
 }

@@ -14,7 +14,7 @@ type Read struct {
 // later, with a new ID.
 func (n *Node) ReadIndex(id uint64) bool {
 	s := n.Status()
-	if s.Leader == 0 || (s.IsLeader && n.appliedTerm != s.Term && !plantOwnTerm) {
+	if s.Leader == 0 || (s.IsLeader && n.appliedTerm != s.Term) {
 		return false
 	}
 	n.readTerm = s.Term
@@ -52,7 +52,7 @@ func (n *Node) CanReadLocally() bool {
 		return false
 	}
 	s := n.Status()
-	return s.IsLeader && (n.appliedTerm == s.Term || plantOwnTerm)
+	return s.IsLeader && n.appliedTerm == s.Term
 }
 
 // IsSoleVoter reports whether this member alone is the quorum. It may then campaign at once.

@@ -99,7 +99,7 @@ func (r *Core) dropOutdated(proposals []proposal) []proposal {
 	}
 	s := r.c.Node.Status()
 	return slices.DeleteFunc(proposals, func(p proposal) bool {
-		if p.term == 0 || s.IsLeader && s.Term == p.term || plantForward {
+		if p.term == 0 || s.IsLeader && s.Term == p.term {
 			return false
 		}
 		r.refuse(p, errs.ProposalDropped)

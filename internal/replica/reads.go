@@ -43,9 +43,7 @@ func (r *reads) begin(ask func(id uint64) bool, now, retry int64) {
 	if len(r.waiting) == 0 || len(r.round) > 0 {
 		return
 	}
-	if r.roundID++; plantReadID {
-		r.roundID = r.roundID>>32<<32 + 1
-	}
+	r.roundID++
 	if ask(r.roundID) {
 		r.round, r.waiting = r.waiting, nil
 		r.retryAt = now + retry

@@ -101,9 +101,6 @@ func (w *writer) sync() error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	if plantSegment {
-		return nil
-	}
 	return w.file.SyncData()
 }
 

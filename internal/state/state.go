@@ -173,14 +173,11 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) error {
 	if err != nil {
 		return err
 	}
-	if plantSnapshot {
-		a.Revision--
-	}
 	keys, err := mvcc.Load(next.Store, a.Revision, s.options.CacheBytes)
 	if err != nil {
 		return fmt.Errorf("the keys of the snapshot at entry %d: %w", a.Index, err)
 	}
-	if err := descends(&past{store: next.Store, keys: keys.Now()}, &past{store: s.Data.Store(), keys: s.View().Keys}); err != nil && !plantForked {
+	if err := descends(&past{store: next.Store, keys: keys.Now()}, &past{store: s.Data.Store(), keys: s.View().Keys}); err != nil {
 		return err
 	}
 	loaded, err := machine.Load(next.Store, keys)

@@ -34,10 +34,8 @@ func (d *doubt) add(header []byte, synced int64, payload []byte) {
 // settle writes the bytes again at their offset, and syncs the file. A power cut meanwhile
 // leaves the old bytes or the same ones.
 func (d *doubt) settle(f vfs.File) error {
-	if !plantNoRewrite {
-		if _, err := f.WriteAt(d.bytes, d.from); err != nil {
-			return err
-		}
+	if _, err := f.WriteAt(d.bytes, d.from); err != nil {
+		return err
 	}
 	d.bytes = nil
 	return f.Sync()

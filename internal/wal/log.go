@@ -361,9 +361,7 @@ func (l *Log) Sync() error {
 		return nil
 	}
 	if !l.opts.NoSync {
-		if plantNoSync {
-			// the bug
-		} else if err := l.syncActive(); err != nil {
+		if err := l.syncActive(); err != nil {
 			return l.fail(fmt.Errorf("wal: sync segment %d: %w", l.header.id, err))
 		}
 		l.synced = l.end // with NoSync it does not advance: a batch must not claim that lost bytes were durable

@@ -126,7 +126,7 @@ func (s *Stream) plan() (f *finding, more bool) {
 				continue
 			}
 			full = true
-		case w.next > h.mu.ahead, plantRejoin && w.next == h.mu.ahead:
+		case w.next > h.mu.ahead:
 			w.live = true
 			h.mu.slow--
 			s.joined++

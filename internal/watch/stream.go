@@ -372,9 +372,6 @@ func (s *Stream) answerLocked() bool {
 // notifyLocked sends progress responses to the watchers that want them regularly.
 func (s *Stream) notifyLocked() (any bool) {
 	header, at := s.sink.Header(), s.h.mu.position
-	if plantProgress {
-		at = s.h.o.View().Revision
-	}
 	for _, w := range s.all {
 		switch {
 		case !w.notify || w.dead:

@@ -20,7 +20,7 @@ func number(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-// TestPlanted runs with a planted bug (one of the plant_ build tags). It must find the bug
+// TestPlanted runs with a planted bug (a patch of test/planted). It must find the bug
 // within 200 seeds, from SIM_SEED on: with a single member, with a cluster, or with old copies.
 // Old copies take two seeds at a time, because few of them meet the bug that they are for.
 func TestPlanted(t *testing.T) {

@@ -1,5 +1,0 @@
-//go:build plant_forgotten
-
-package archive
-
-const plantForgotten = true

@@ -1,5 +1,0 @@
-//go:build plant_noauthrev
-
-package auth
-
-const plantNoAuthRevision = true

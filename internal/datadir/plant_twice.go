@@ -1,5 +1,0 @@
-//go:build plant_twice
-
-package datadir
-
-const plantTwice = true

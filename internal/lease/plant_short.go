@@ -1,5 +1,0 @@
-//go:build plant_short
-
-package lease
-
-const plantShort = true

@@ -1,5 +1,0 @@
-//go:build plant_gate
-
-package raft
-
-const plantGate = true

@@ -1,5 +1,0 @@
-//go:build plant_oldterm
-
-package raft
-
-const plantOldTerm = true

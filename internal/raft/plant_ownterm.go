@@ -1,5 +1,0 @@
-//go:build plant_ownterm
-
-package raft
-
-const plantOwnTerm = true

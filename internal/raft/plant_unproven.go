@@ -1,5 +1,0 @@
-//go:build plant_unproven
-
-package raft
-
-const plantUnproven = true

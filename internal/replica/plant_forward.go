@@ -1,5 +1,0 @@
-//go:build plant_forward
-
-package replica
-
-const plantForward = true

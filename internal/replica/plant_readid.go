@@ -1,5 +1,0 @@
-//go:build plant_readid
-
-package replica
-
-const plantReadID = true

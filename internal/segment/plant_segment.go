@@ -1,5 +1,0 @@
-//go:build plant_segment
-
-package segment
-
-const plantSegment = true

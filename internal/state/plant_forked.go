@@ -1,5 +1,0 @@
-//go:build plant_forked
-
-package state
-
-const plantForked = true

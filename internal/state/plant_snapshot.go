@@ -1,5 +1,0 @@
-//go:build plant_snapshot
-
-package state
-
-const plantSnapshot = true

@@ -1,5 +1,0 @@
-//go:build plant_norewrite
-
-package wal
-
-const plantNoRewrite = true

@@ -1,5 +1,0 @@
-//go:build plant_nosync
-
-package wal
-
-const plantNoSync = true

@@ -1,5 +1,0 @@
-//go:build plant_progress
-
-package watch
-
-const plantProgress = true

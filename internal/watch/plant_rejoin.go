@@ -1,5 +1,0 @@
-//go:build plant_rejoin
-
-package watch
-
-const plantRejoin = true
