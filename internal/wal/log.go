@@ -50,8 +50,8 @@ type Options struct {
 const (
 	defaultSegmentBytes = 64 << 20
 
-	// fillStep is the unit in which a segment that was not prepared is filled with zeros. Only
-	// the sync after each step then has to write the size of the file.
+	// fillStep is the unit in which a segment is filled with zeros. If it was not prepared, only
+	// the sync after each step has to write the size of the file.
 	fillStep = 1 << 20
 
 	// keepBuffer is the largest encoding buffer that is kept between two calls of Append.

@@ -220,17 +220,22 @@ func makeSpare(o Options, seq uint64) (*spareFile, error) {
 	return &spareFile{path: path, file: file}, nil
 }
 
-// fill writes the zeros and syncs them, so that later syncs of data do not change metadata.
+// fill writes the zeros and syncs them, so that later syncs of data do not change metadata. It
+// syncs after each fillStep, because a sync of the active segment waits behind all bytes that the
+// disk has been given.
 func (s *spareFile) fill(o Options) error {
-	if err := writeZeros(s.file, 0, o.SegmentBytes); err != nil {
-		return err
-	}
-	if !o.NoSync {
-		if err := s.file.Sync(); err != nil {
+	for s.filled < o.SegmentBytes {
+		end := min(s.filled+fillStep, o.SegmentBytes)
+		if err := writeZeros(s.file, s.filled, end); err != nil {
 			return err
 		}
+		if !o.NoSync {
+			if err := s.file.Sync(); err != nil {
+				return err
+			}
+		}
+		s.filled = end
 	}
-	s.filled = o.SegmentBytes
 	return nil
 }
 
