@@ -127,6 +127,15 @@ func (b *suite) kubeTLS(ctx context.Context) (results, error) {
 	return b.kubeLoad(ctx, tlsSuffix, ", TLS", secured(b.ours), secured(b.peer))
 }
 
+// kubeJWT is kube with authentication. Each call has a JWT.
+func (b *suite) kubeJWT(ctx context.Context) (results, error) {
+	flags, err := b.signingKeys()
+	if err != nil {
+		return results{}, err
+	}
+	return b.kubeLoad(ctx, "-jwt", ", JWT", authenticated(b.ours, flags), authenticated(b.peer, flags))
+}
+
 const tlsSuffix = "-tls" // of the IDs of rows over TLS
 
 func (b *suite) kubeLoad(ctx context.Context, suffix, note string, kinds ...kind) (results, error) {
@@ -138,6 +147,9 @@ func (b *suite) kubeLoad(ctx context.Context, suffix, note string, kinds ...kind
 	all := map[string]*objects{}
 	for _, s := range servers {
 		all[s.Name] = &objects{}
+		if s.auth && s.running() == nil {
+			s.token, s.absent = logInFirst(ctx, s)
+		}
 	}
 	count := max(b.keys/5, 4*pageKeys)
 	client := fmt.Sprintf("Go 1x%d", kubeCallers)
@@ -169,7 +181,7 @@ func (b *suite) kubeLoad(ctx context.Context, suffix, note string, kinds ...kind
 	}
 	for _, s := range servers {
 		f := figure{ID: kubeCompact + suffix, Name: "compaction: CPU for each replaced version" + note, Unit: "us", Server: s.Name}
-		spent, err := b.compaction(ctx, s, len(all[s.Name].revisions))
+		spent, err := b.compaction(s.authorized(ctx), s, len(all[s.Name].revisions))
 		if err == nil {
 			f.Values = []float64{spent.Seconds() * 1e6}
 		} else {

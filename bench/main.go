@@ -71,7 +71,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.report, "json", "bench/out/bench.json", "where everything measured is written to")
 	f.BoolVar(&o.quick, "quick", false, "small samples: shows that it works, and nothing to quote")
 	f.BoolVar(&o.budget, "budget", false, "hold the results against the budget, and exit 1 when a line is missed")
-	f.StringVar(&o.part, "part", "", "measure one part only: one-key, auth, login, watch, lease, kube, cluster, wiped, backup, many-keys, kube-tls, curves or steady; all but the last three if empty")
+	f.StringVar(&o.part, "part", "", "measure one part only: one-key, auth, login, watch, lease, kube, cluster, wiped, backup, many-keys, kube-tls, kube-jwt, curves or steady; all but the last four if empty")
 	f.StringVar(&o.plot, "plot", "", "the SVG file for the curves of CPU time; without it only -part curves measures them")
 	f.IntVar(&o.samples, "samples", 0, "samples of each row (3; 1 with -quick)")
 	f.IntVar(&o.keys, "keys", 0, "keys of the rows over many keys (100000; 5000 with -quick)")
@@ -120,8 +120,8 @@ func run(ctx context.Context, o options) (ok bool, err error) {
 	for _, part := range []struct {
 		name    string
 		measure func(context.Context) (results, error)
-	}{{"one-key", b.oneKey}, {"auth", b.users}, {"login", b.logins}, {"watch", b.watches}, {"lease", b.leases}, {"kube", b.kube}, {"cluster", b.clusters}, {"wiped", b.wiped}, {"backup", b.backups}, {"many-keys", b.manyKeys}, {"kube-tls", b.kubeTLS}, {"curves", b.curves}, {"steady", b.steady}} {
-		extra := part.name == "kube-tls" || part.name == "steady" || part.name == "curves" && o.plot == ""
+	}{{"one-key", b.oneKey}, {"auth", b.users}, {"login", b.logins}, {"watch", b.watches}, {"lease", b.leases}, {"kube", b.kube}, {"cluster", b.clusters}, {"wiped", b.wiped}, {"backup", b.backups}, {"many-keys", b.manyKeys}, {"kube-tls", b.kubeTLS}, {"kube-jwt", b.kubeJWT}, {"curves", b.curves}, {"steady", b.steady}} {
+		extra := strings.HasPrefix(part.name, "kube-") || part.name == "steady" || part.name == "curves" && o.plot == ""
 		if o.part != "" && o.part != part.name || o.part == "" && extra {
 			continue
 		}

@@ -112,7 +112,7 @@ func (m *meter) sample(ctx context.Context, l load, s *server, turn, n int) (sam
 	if err != nil {
 		return sample{}, err
 	}
-	x, err := l.run(ctx, s, turn, n)
+	x, err := l.run(s.authorized(ctx), s, turn, n)
 	if err != nil {
 		return sample{}, err
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"etcd.alt/api/etcdserverpb"
 )
@@ -23,6 +24,7 @@ type kind struct {
 	Name string
 	argv func(dir, client, peer string) []string
 	tls  bool // for clients
+	auth bool // clients log in
 }
 
 // quota is large enough for all that a part writes between two compactions.
@@ -41,10 +43,20 @@ func etcdKind(name, binary string, more ...string) kind {
 
 // secured returns the kind whose clients use TLS, with a certificate that the server generates.
 func secured(k kind) kind {
-	open := k.argv
 	k.tls = true
-	if open != nil {
-		k.argv = func(dir, client, peer string) []string { return append(open(dir, client, peer), "--auto-tls") }
+	return k.with("--auto-tls")
+}
+
+// authenticated returns the kind with the flags for tokens, and with clients that log in.
+func authenticated(k kind, flags []string) kind {
+	k.auth = true
+	return k.with(flags...)
+}
+
+// with returns the kind with more flags.
+func (k kind) with(flags ...string) kind {
+	if argv := k.argv; argv != nil {
+		k.argv = func(dir, client, peer string) []string { return append(argv(dir, client, peer), flags...) }
 	}
 	return k
 }
@@ -71,6 +83,7 @@ type server struct {
 	dir    string
 	addr   string // for clients; with secureScheme if they use TLS
 	peer   string
+	token  string // for all calls of samples; "" for none
 	cmd    *exec.Cmd
 	exited chan struct{} // closed when cmd has ended
 	peak   int64         // most memory that any of its processes had
@@ -169,6 +182,14 @@ func (s *server) pause(ctx context.Context) error {
 	case <-time.After(time.Millisecond):
 		return nil
 	}
+}
+
+// authorized returns a context for calls with the token of s, if it has one.
+func (s *server) authorized(ctx context.Context) context.Context {
+	if s.token == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, "token", s.token)
 }
 
 func (s *server) logPath() string { return filepath.Join(s.dir, "log") }
