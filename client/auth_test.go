@@ -209,6 +209,23 @@ func TestLogin_IsRepeatedWhileTheMemberIsBusy(t *testing.T) {
 	require.Equal(t, 3, f.count(methodAuthenticate))
 }
 
+func TestLogin_FindsAMemberThatMakesTokens(t *testing.T) {
+	verifies := func(*received) error { return answer(errs.Status(errs.VerifyOnly)) }
+	a, b := startFake(t, verifies), startFake(t, verifies)
+	signer := startFake(t, func(c *received) error {
+		return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: fmt.Sprint(c.nth)})
+	})
+	c := connectTo(t, Config{Endpoints: []string{signer.address}, Username: "u", Password: "p"})
+	require.NoError(t, c.SetEndpoints(a.address, b.address, signer.address))
+	for a.count(methodAuthenticate) == 0 || b.count(methodAuthenticate) == 0 {
+		require.NoError(t, c.logIn(within(t, time.Minute), c.auth.current()))
+	}
+
+	require.NoError(t, c.SetEndpoints(a.address, b.address))
+	require.Eventually(t, func() bool { return c.logIn(t.Context(), c.auth.current()) != nil }, time.Minute, time.Millisecond)
+	require.ErrorIs(t, c.logIn(within(t, time.Minute), c.auth.current()), errs.VerifyOnly)
+}
+
 // If the user is deleted, logins fail, and watches and keep-alives end.
 func TestLogin_FailsForADeletedUser(t *testing.T) {
 	var gone atomic.Bool

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -15,6 +16,10 @@ import (
 
 // maxLogins bounds the logins of one call.
 const maxLogins = 3
+
+// signerRounds bounds the search for a member that makes tokens: so many more attempts for each
+// other endpoint. Members take turns, but other calls take some of the turns.
+const signerRounds = 8
 
 // login holds the token that goes with every call.
 type login struct {
@@ -71,7 +76,17 @@ func (c *Client) logIn(ctx context.Context, refused string) error {
 	req := &etcdserverpb.AuthenticateRequest{Name: c.auth.user, Password: c.auth.password}
 	res := &etcdserverpb.AuthenticateResponse{}
 	err := c.repeat(ctx, methodAuthenticate, func(string) error {
-		return translate(ctx, c.conn.Invoke(outgoing(ctx, ""), methodAuthenticate.path, req, res))
+		for tries := 1; ; tries++ {
+			err := translate(ctx, c.conn.Invoke(outgoing(ctx, ""), methodAuthenticate.path, req, res))
+			if !errors.Is(err, errs.VerifyOnly) || tries > signerRounds*(c.members.count()-1) {
+				return err
+			}
+			select { // the other members may not be connected yet
+			case <-time.After(firstPause):
+			case <-ctx.Done():
+				return err
+			}
+		}
 	})
 	switch {
 	case err == nil:

@@ -92,6 +92,7 @@ var (
 	RoleEmpty            = &Error{"RoleEmpty", codes.InvalidArgument, "etcdserver: role name is empty"}
 	AuthFailed           = &Error{"AuthFailed", codes.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password"}
 	NoPasswordUser       = &Error{"NoPasswordUser", codes.Unknown, "auth: authentication failed, password was given for no password user"}
+	VerifyOnly           = &Error{"VerifyOnly", codes.Unknown, "token: this member has no private key and makes no tokens"}
 	PermissionNotGiven   = &Error{"PermissionNotGiven", codes.InvalidArgument, "etcdserver: permission not given"}
 	PermissionDenied     = &Error{"PermissionDenied", codes.PermissionDenied, "etcdserver: permission denied"}
 	RoleNotGranted       = &Error{"RoleNotGranted", codes.FailedPrecondition, "etcdserver: role is not granted to the user"}

@@ -56,6 +56,7 @@ var table = [...]*Error{
 	RoleEmpty,
 	AuthFailed,
 	NoPasswordUser,
+	VerifyOnly,
 	PermissionNotGiven,
 	PermissionDenied,
 	RoleNotGranted,

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"etcd.alt/api/errs"
 )
 
 var (
@@ -22,7 +24,7 @@ var (
 	// member may not have applied its login yet.
 	ErrUnknown = fmt.Errorf("%w: its login is not known here", ErrInvalid)
 	// ErrVerifyOnly is returned if there is no key to sign tokens.
-	ErrVerifyOnly = errors.New("token: this member has no private key and makes no tokens")
+	ErrVerifyOnly error = errs.VerifyOnly
 )
 
 // Options are the settings of a Provider.
