@@ -1,6 +1,7 @@
 package utl
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -48,7 +49,7 @@ func (t *tool) printStatus(path string) error {
 	if err != nil {
 		return &failure{exitError, err}
 	}
-	return t.show([]column{
+	err = t.show([]column{
 		{"Hash", "Hash", s.Hash, fmt.Sprintf("%x", s.Hash)},
 		{"Revision", "Revision", s.Revision, ""},
 		{"Keys", "Total Keys", s.Keys, ""},
@@ -61,6 +62,19 @@ func (t *tool) printStatus(path string) error {
 		TotalSize int64  `json:"totalSize"`
 		Version   string `json:"version"`
 	}{s.Hash, s.Revision, s.Keys, s.Bytes, s.Version})
+	if err != nil {
+		return err
+	}
+	return verify(f)
+}
+
+// verify fails if a snapshot does not match the SHA-256 at its end. Commands call it after their output, which helps to
+// judge a damaged file. A copy from a data directory has no SHA-256, and passes.
+func verify(f *backup.File) error {
+	if err := f.Verify(); err != nil && !errors.Is(err, backup.ErrNoHash) {
+		return &failure{exitError, err}
+	}
+	return nil
 }
 
 func (t *tool) hashCommand() *cobra.Command {
@@ -83,7 +97,7 @@ func (t *tool) hashCommand() *cobra.Command {
 		if err != nil {
 			return &failure{exitError, err}
 		}
-		return t.show([]column{
+		err = t.show([]column{
 			{"Hash", "Hash", h.Hash, ""},
 			{"Hash revision", "Hash Revision", h.Revision, ""},
 			{"Compact revision", "Compact Revision", h.Compacted, ""},
@@ -92,6 +106,10 @@ func (t *tool) hashCommand() *cobra.Command {
 			HashRevision    int64  `json:"hashRevision"`
 			CompactRevision int64  `json:"compactRevision"`
 		}{h.Hash, h.Revision, h.Compacted})
+		if err != nil {
+			return err
+		}
+		return verify(f)
 	}
 	return cmd
 }
