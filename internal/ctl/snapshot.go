@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -77,29 +78,38 @@ func (t *tool) saveSnapshot(ctx context.Context, path string) error {
 // connection for --command-timeout, the call fails.
 func (t *tool) beginSnapshot(ctx context.Context, c *client.Client) (*client.Snapshot, error) {
 	ctx, fail := context.WithCancelCause(ctx)
-	begun := make(chan struct{})
-	defer close(begun)
-	go func() {
-		for last := time.Now(); ; {
-			err := c.Reach(ctx)
-			if err == nil {
-				last = time.Now()
-			} else if time.Since(last) >= t.global.commandTimeout {
-				fail(err)
-				return
-			}
-			select {
-			case <-begun:
-				return
-			case <-time.After(reachPause):
-			}
+	waiting, begun := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		if err := t.watchConnection(waiting, c); err != nil {
+			fail(err)
 		}
-	}()
+	})
 	s, err := c.Snapshot(ctx)
+	begun()
+	watcher.Wait()
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return s, err
+}
+
+// watchConnection returns an error when c has had no connection for --command-timeout, and nil when ctx ends.
+func (t *tool) watchConnection(ctx context.Context, c *client.Client) error {
+	for last := time.Now(); ; {
+		switch err := c.Reach(ctx); {
+		case ctx.Err() != nil:
+			return nil
+		case err == nil:
+			last = time.Now()
+		case time.Since(last) >= t.global.commandTimeout:
+			return err
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(reachPause):
+		}
+	}
 }
 
 // reachPause is the pause between two looks at the connection.
