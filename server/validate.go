@@ -211,7 +211,11 @@ func (c *Config) advice() []string {
 		{"peer-cert-allowed-hostname", len(c.PeerAllow.Hosts) > 0, peers, "--peer-client-cert-auth or --peer-trusted-ca-file"},
 		{"peer-crl-file", c.PeerCRLFile != "", peers, "--peer-client-cert-auth or --peer-trusted-ca-file"},
 	} {
-		if r.set && !r.asked {
+		switch {
+		case !r.set || r.asked:
+		case strings.HasPrefix(r.id, "peer-") && !c.makesPeerPair(): // the certificates of dialed members are checked
+			say(r.id, "has no effect on incoming connections: no certificate is asked for without "+r.needs)
+		default:
 			say(r.id, "has no effect: no certificate is asked for without "+r.needs)
 		}
 	}

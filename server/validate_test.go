@@ -21,7 +21,7 @@ func TestSettingsWithoutEffectTogether_AreWarnedOf(t *testing.T) {
 		want string
 	}{
 		{[]string{"--auto-compaction-mode=revision", "--auto-compaction-retention=1h"}, "nothing will be compacted"},
-		{[]string{"--peer-cert-allowed-cn=a"}, "--peer-cert-allowed-cn=a has no effect: no certificate is asked for"},
+		{[]string{"--peer-cert-allowed-cn=a"}, "--peer-cert-allowed-cn=a has no effect on incoming connections: no certificate is asked for"},
 		{[]string{"--peer-cert-allowed-hostname=a"}, "--peer-cert-allowed-hostname=a has no effect"},
 		{[]string{"--client-cert-allowed-hostname=a"}, "--client-cert-allowed-hostname=a has no effect"},
 		{[]string{"--peer-crl-file=" + ca.Revoke()}, "--peer-crl-file="},
