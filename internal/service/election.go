@@ -7,7 +7,6 @@ import (
 	"etcd.alt/api/electionpb"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
-	"etcd.alt/internal/access"
 	"etcd.alt/internal/recipe"
 	"etcd.alt/internal/rpc"
 )
@@ -33,11 +32,11 @@ func (s *Service) campaign(ctx context.Context, stream *rpc.Stream) error {
 	defer cancel()
 	lease, err := s.session(ctx, r.Lease)
 	if err != nil {
-		return waitError(err)
+		return recipeError(err)
 	}
 	l, header, err := recipe.Campaign(ctx, s.newLocalKV(stream), s.ticket(r.Name, lease, r.Value))
 	if err != nil {
-		return waitError(err)
+		return recipeError(err)
 	}
 	return stream.Send(&electionpb.CampaignResponse{Header: header, Leader: &electionpb.LeaderKey{Name: l.Name, Key: l.Key, Rev: l.Revision, Lease: l.Lease}})
 }
@@ -50,11 +49,11 @@ func (s *Service) proclaim(ctx context.Context, stream *rpc.Stream) error {
 	}
 	l, err := leadership(r.Leader)
 	if err != nil {
-		return access.UnknownError(err)
+		return recipeError(err)
 	}
 	header, err := recipe.Proclaim(ctx, s.newLocalKV(stream), l, r.Value)
 	if err != nil {
-		return access.UnknownError(err)
+		return recipeError(err)
 	}
 	return stream.Send(&electionpb.ProclaimResponse{Header: header})
 }
@@ -66,11 +65,11 @@ func (s *Service) leader(ctx context.Context, stream *rpc.Stream) error {
 		return err
 	}
 	if err := s.leaders.wait(ctx, stream.Conn()); err != nil {
-		return access.UnknownError(err)
+		return recipeError(err)
 	}
 	kv, header, err := recipe.Leader(ctx, s.newLocalKV(stream), r.Name)
 	if err != nil {
-		return access.UnknownError(err)
+		return recipeError(err)
 	}
 	return stream.Send(&electionpb.LeaderResponse{Header: header, Kv: kv})
 }
@@ -83,7 +82,7 @@ func (s *Service) observe(ctx context.Context, stream *rpc.Stream) error {
 	}
 	ctx, cancel := s.waiting(ctx, stream)
 	defer cancel()
-	return waitError(recipe.Observe(ctx, s.newLocalKV(stream), r.Name, func(kv *mvccpb.KeyValue, header *etcdserverpb.ResponseHeader) error {
+	return recipeError(recipe.Observe(ctx, s.newLocalKV(stream), r.Name, func(kv *mvccpb.KeyValue, header *etcdserverpb.ResponseHeader) error {
 		return stream.Send(&electionpb.LeaderResponse{Header: header, Kv: kv})
 	}))
 }
@@ -96,11 +95,11 @@ func (s *Service) resign(ctx context.Context, stream *rpc.Stream) error {
 	}
 	l, err := leadership(r.Leader)
 	if err != nil {
-		return access.UnknownError(err)
+		return recipeError(err)
 	}
 	header, err := recipe.Resign(ctx, s.newLocalKV(stream), l)
 	if err != nil {
-		return access.UnknownError(err)
+		return recipeError(err)
 	}
 	return stream.Send(&electionpb.ResignResponse{Header: header})
 }

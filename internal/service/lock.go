@@ -32,9 +32,9 @@ func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Co
 	}
 }
 
-// waitError returns the error of a call with the context of waiting. If the member has ended it, the error is
+// recipeError returns the error of a call of Lock or Election. If the member stops or has no leader, the error is
 // Unavailable, so that clients repeat the call at another member. All others are Unknown; see access.UnknownError.
-func waitError(err error) error {
+func recipeError(err error) error {
 	if errors.Is(err, errs.Stopped) || errors.Is(err, errs.NoLeader) {
 		return toStatus(err)
 	}
@@ -84,11 +84,11 @@ func (s *Service) lock(ctx context.Context, stream *rpc.Stream) error {
 	defer cancel()
 	lease, err := s.session(ctx, r.Lease)
 	if err != nil {
-		return waitError(err)
+		return recipeError(err)
 	}
 	o, err := recipe.Lock(ctx, s.newLocalKV(stream), s.ticket(r.Name, lease, nil))
 	if err != nil {
-		return waitError(err)
+		return recipeError(err)
 	}
 	return stream.Send(&lockpb.LockResponse{Header: o.Header, Key: o.Key})
 }
@@ -101,7 +101,7 @@ func (s *Service) unlock(ctx context.Context, stream *rpc.Stream) error {
 	}
 	header, err := recipe.Unlock(ctx, s.newLocalKV(stream), r.Key)
 	if err != nil {
-		return access.UnknownError(err)
+		return recipeError(err)
 	}
 	return stream.Send(&lockpb.UnlockResponse{Header: header})
 }

@@ -39,6 +39,21 @@ func TestWaitingCalls_AtAMemberThatStops(t *testing.T) {
 	}
 }
 
+func TestShortCalls_AtAMemberThatHasStopped(t *testing.T) {
+	f := follow(t)
+	require.NoError(t, f.replica.Close())
+	leader := &electionpb.LeaderKey{Name: []byte("e"), Key: []byte("e/7"), Rev: 2, Lease: 7}
+	for path, request := range map[string]any{
+		"/v3lockpb.Lock/Unlock":           &lockpb.UnlockRequest{Key: []byte("l/7")},
+		"/v3electionpb.Election/Proclaim": &electionpb.ProclaimRequest{Leader: leader},
+		"/v3electionpb.Election/Leader":   &electionpb.LeaderRequest{Name: leader.Name},
+		"/v3electionpb.Election/Resign":   &electionpb.ResignRequest{Leader: leader},
+	} {
+		err := f.conn.Invoke(t.Context(), path, request, &lockpb.UnlockResponse{})
+		require.EqualError(t, err, status.Error(errs.Status(errs.Stopped)).Error(), path)
+	}
+}
+
 // A member that is cut off from the others sees no new leader of an election. So clients that require a leader of the
 // cluster must ask another member.
 func TestObserve_AtAMemberThatIsCutOff(t *testing.T) {
