@@ -214,7 +214,8 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 		if round > 0 && !pause(ctx) {
 			break
 		}
-		if own, _, err = m.service.HashKV(revision); err != nil || len(ask) == 0 {
+		// The timeout is for the other members. This one ends its hash only if it stops.
+		if own, _, err = m.service.HashKV(context.WithoutCancel(ctx), revision); err != nil || len(ask) == 0 {
 			return own, others, err
 		}
 		if all := m.askHashes(ctx, own, ask, others); all || revision != 0 {

@@ -68,7 +68,7 @@ func (p *peers) serveHash(ctx context.Context, revision int64) (peer.Hash, error
 	if err != nil {
 		return peer.Hash{}, err
 	}
-	h, current, err := s.HashKV(revision)
+	h, current, err := s.HashKV(ctx, revision)
 	return peer.Hash{Current: current, Hash: h.Hash, CompactRevision: h.Compacted, Revision: h.Revision}, err
 }
 

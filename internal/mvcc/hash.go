@@ -31,6 +31,11 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // hashes are kept in memory. Errors: errs.Compacted, errs.FutureRev, errs.TooManyRequests,
 // ErrStale, or a failure of the store.
 func (v *View) Hash(revision int64) (Hash, error) {
+	return v.HashWhile(revision, func() error { return nil })
+}
+
+// HashWhile is like Hash. It calls wanted about once a millisecond, and returns its first error.
+func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 	if revision > 0 {
 		switch kept, under := v.keyspace.hashes.find(revision); {
 		case kept != nil:
@@ -62,6 +67,9 @@ func (v *View) Hash(revision int64) (Hash, error) {
 	}
 	h := v.newHashing(rev)
 	for {
+		if err := wanted(); err != nil {
+			return Hash{}, err
+		}
 		if done, err := h.step(1 << 10); done || err != nil {
 			return h.result(), err
 		}

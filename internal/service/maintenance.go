@@ -1,6 +1,8 @@
 package service
 
 import (
+	"context"
+
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/machine"
@@ -65,7 +67,7 @@ func (s *Service) hashKV(c *rpc.Call) {
 func (s *Service) answerHash(c *rpc.Call, revision int64) {
 	err := s.inView(func(view *machine.View) error {
 		began := c.Now()
-		h, err := view.Keys.Hash(revision)
+		h, err := view.Keys.HashWhile(revision, s.stillWanted(c.Context()))
 		if err == nil {
 			s.counts.hashKV.Observe(0, c.Now()-began)
 			c.Reply(&etcdserverpb.HashKVResponse{
@@ -80,14 +82,27 @@ func (s *Service) answerHash(c *rpc.Call, revision int64) {
 }
 
 // HashKV returns the hash of the keys up to a revision (0 for the present one), and the present
-// revision. It reads all keys. Errors: errs.Compacted, errs.FutureRev.
-func (s *Service) HashKV(revision int64) (h mvcc.Hash, current int64, err error) {
+// revision. It reads all keys. Errors: errs.Compacted, errs.FutureRev, errs.Stopped, or that of ctx.
+func (s *Service) HashKV(ctx context.Context, revision int64) (h mvcc.Hash, current int64, err error) {
 	err = s.inView(func(view *machine.View) (err error) {
-		h, err = view.Keys.Hash(revision)
+		h, err = view.Keys.HashWhile(revision, s.stillWanted(ctx))
 		current = view.Keys.Revision
 		return err
 	})
 	return h, current, err
+}
+
+// stillWanted returns a function that returns an error when ctx has ended or the member is about to
+// stop. A hash of many keys takes seconds.
+func (s *Service) stillWanted(ctx context.Context) func() error {
+	return func() error {
+		select {
+		case <-s.drain:
+			return errs.Stopped
+		default:
+			return ctx.Err()
+		}
+	}
 }
 
 // hash serves Maintenance.Hash, the hash of the whole replicated state.
@@ -104,7 +119,7 @@ func (s *Service) answerWholeHash(c *rpc.Call) {
 	for {
 		view := s.c.Machine.View()
 		began := c.Now()
-		sum, err := view.Hash()
+		sum, err := view.Hash(s.stillWanted(c.Context()))
 		switch {
 		case outdated(err):
 		case err != nil:
