@@ -110,7 +110,7 @@ func (r *reader) file(fs vfs.FS, path string, last bool) error {
 	}
 	in := bufio.NewReaderSize(f, 1<<20)
 	for at := int64(0); ; {
-		size, err := r.record(in, info.Size()-at)
+		size, err := r.record(in, at, info.Size()-at)
 		switch {
 		case err == io.EOF, last && errors.Is(err, errTorn):
 			return nil
@@ -125,9 +125,9 @@ func (r *reader) file(fs vfs.FS, path string, last bool) error {
 // padding bytes after the record.
 const frameBytes = 8
 
-// record reads a record. left is the number of bytes up to the end of the file. It returns the size of the
+// record reads the record at an offset. left is the number of bytes up to the end of the file. It returns the size of the
 // record, and io.EOF behind the last one.
-func (r *reader) record(in io.Reader, left int64) (int64, error) {
+func (r *reader) record(in io.Reader, at, left int64) (int64, error) {
 	var frame [frameBytes]byte
 	if left < frameBytes {
 		return 0, io.EOF
@@ -152,7 +152,7 @@ func (r *reader) record(in io.Reader, left int64) (int64, error) {
 		return 0, err
 	}
 	if err := r.take(b[:size-padding]); err != nil {
-		if torn(b) {
+		if torn(b, at+frameBytes) {
 			err = errTorn
 		}
 		return 0, err
@@ -160,10 +160,13 @@ func (r *reader) record(in io.Reader, left int64) (int64, error) {
 	return frameBytes + size, nil
 }
 
-// torn reports whether a part of a record, as large as a disk writes at once, was never written.
-func torn(b []byte) bool {
+// torn reports whether the part of a record in some sector of the disk is all zeros. b begins at
+// the offset at of its file.
+func torn(b []byte, at int64) bool {
 	const sector = 512
-	for part := range slices.Chunk(b, sector) {
+	for n := int(sector - at%sector); len(b) > 0; n = sector {
+		part := b[:min(n, len(b))]
+		b = b[len(part):]
 		if !slices.ContainsFunc(part, func(c byte) bool { return c != 0 }) {
 			return true
 		}

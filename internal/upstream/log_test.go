@@ -1,6 +1,8 @@
 package upstream
 
 import (
+	"bytes"
+	"encoding/binary"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -20,4 +22,19 @@ func TestReadLog_TermOfASnapshot(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 5, log.Snapshot)
 	require.EqualValues(t, 3, log.Term)
+}
+
+// A power cut loses sectors of the file, wherever a record begins.
+func TestRecord_WithALostSectorIsTorn(t *testing.T) {
+	const at, size = 400, 304
+	b := append(binary.LittleEndian.AppendUint64(nil, size), bytes.Repeat([]byte{0xff}, size)...)
+	read := func() error {
+		_, err := new(reader).record(bytes.NewReader(b), at, int64(len(b)))
+		require.Error(t, err)
+		return err
+	}
+	clear(b[513-at:])
+	require.NotErrorIs(t, read(), errTorn)
+	clear(b[512-at:])
+	require.ErrorIs(t, read(), errTorn)
 }
