@@ -219,11 +219,12 @@ func TestLogin_FindsAMemberThatMakesTokens(t *testing.T) {
 	require.NoError(t, c.SetEndpoints(a.address, b.address, signer.address))
 	for a.count(methodAuthenticate) == 0 || b.count(methodAuthenticate) == 0 {
 		require.NoError(t, c.logIn(within(t, time.Minute), c.auth.current()))
+		_, err := c.Authenticate(within(t, time.Minute), "u", "p")
+		require.NoError(t, err)
 	}
 
-	require.NoError(t, c.SetEndpoints(a.address, b.address))
-	require.Eventually(t, func() bool { return c.logIn(t.Context(), c.auth.current()) != nil }, time.Minute, time.Millisecond)
-	require.ErrorIs(t, c.logIn(within(t, time.Minute), c.auth.current()), errs.VerifyOnly)
+	_, err := connectTo(t, Config{Endpoints: []string{a.address}}).Authenticate(within(t, time.Minute), "u", "p")
+	require.ErrorIs(t, err, errs.VerifyOnly)
 }
 
 // If the user is deleted, logins fail, and watches and keep-alives end.

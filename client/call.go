@@ -222,7 +222,7 @@ func (c *Client) mayRepeat(ctx context.Context, m method, err error) bool {
 		return !leaderRequired(ctx)
 	case errors.Is(err, errs.ProposalDropped):
 		return true
-	case errors.Is(err, errs.NotSupportedForLearner):
+	case errors.Is(err, errs.NotSupportedForLearner), errors.Is(err, errs.VerifyOnly):
 		return c.members.count() > 1
 	case m == methodAuthenticate && status.Code(err) == codes.ResourceExhausted:
 		return ctx.Err() == nil // too many other logins wait at the member

@@ -47,6 +47,7 @@
 //   - The member had no leader, or raft has dropped the proposal: errs.NoLeader,
 //     errs.ProposalDropped.
 //   - The member is a learner, and there are several endpoints: errs.NotSupportedForLearner.
+//   - The member makes no tokens, and there are several endpoints: errs.VerifyOnly.
 //   - The token was refused, and a new login has succeeded: errs.InvalidAuthToken,
 //     errs.AuthOldRevision, errs.UserEmpty.
 //

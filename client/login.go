@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -16,10 +15,6 @@ import (
 
 // maxLogins bounds the logins of one call.
 const maxLogins = 3
-
-// signerRounds bounds the search for a member that makes tokens: so many more attempts for each
-// other endpoint. Members take turns, but other calls take some of the turns.
-const signerRounds = 8
 
 // login holds the token that goes with every call.
 type login struct {
@@ -76,17 +71,7 @@ func (c *Client) logIn(ctx context.Context, refused string) error {
 	req := &etcdserverpb.AuthenticateRequest{Name: c.auth.user, Password: c.auth.password}
 	res := &etcdserverpb.AuthenticateResponse{}
 	err := c.repeat(ctx, methodAuthenticate, func(string) error {
-		for tries := 1; ; tries++ {
-			err := translate(ctx, c.conn.Invoke(outgoing(ctx, ""), methodAuthenticate.path, req, res))
-			if !errors.Is(err, errs.VerifyOnly) || tries > signerRounds*(c.members.count()-1) {
-				return err
-			}
-			select { // the other members may not be connected yet
-			case <-time.After(firstPause):
-			case <-ctx.Done():
-				return err
-			}
-		}
+		return translate(ctx, c.conn.Invoke(outgoing(ctx, ""), methodAuthenticate.path, req, res))
 	})
 	switch {
 	case err == nil:

@@ -330,6 +330,10 @@ func (s *Service) logIn(ctx context.Context, a access.CallInfo, name, pass strin
 		}
 	}
 	for {
+		draft, err := s.c.Users.Tokens.Draft() // first, so that a member without a private key computes no hash
+		if err != nil {
+			return "", 0, err
+		}
 		var hash []byte
 		same, err := s.c.Passwords.Compare(ctx, name, access.Network(a), func() (_ []byte, err error) {
 			hash, err = s.storedHash(ctx, name)
@@ -340,10 +344,6 @@ func (s *Service) logIn(ctx context.Context, a access.CallInfo, name, pass strin
 		}
 		if !same {
 			return "", 0, errs.AuthFailed
-		}
-		draft, err := s.c.Users.Tokens.Draft()
-		if err != nil {
-			return "", 0, err
 		}
 		res, err := s.proposer.Propose(ctx, auth.Subject{}, &etcdserverpb.InternalRaftRequest{
 			Authenticate: &etcdserverpb.InternalAuthenticateRequest{Name: name, SimpleToken: draft},
