@@ -42,8 +42,6 @@ func (m *Member) checkInitialHash(ctx context.Context) error {
 	if !m.config.InitialCorruptCheck {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
-	defer cancel()
 	m.logger.Info("starting initial corruption check", zap.String("member-id", hex(m.state.Data.Identity.MemberID)), zap.Duration("timeout", hashTimeout))
 	own, others, err := m.compareHashes(ctx, 0)
 	if err != nil {
@@ -110,13 +108,16 @@ func (m *Member) routineCorruption() {
 // checkHash compares the hashes of all members at a revision, 0 for the newest, and raises the
 // alarm CORRUPT for those that differ. It reports whether all could be compared.
 func (m *Member) checkHash(ctx context.Context, revision int64) bool {
-	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
-	defer cancel()
 	own, others, err := m.compareHashes(ctx, revision)
+	if errors.Is(err, errs.Stopped) || ctx.Err() != nil {
+		return false
+	}
 	if err != nil {
 		m.logger.Warn("failed to check hashes of members", zap.Int64("revision", revision), zap.Error(err))
 		return errors.Is(err, errs.Compacted) // there is a later one to compare
 	}
+	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
+	defer cancel()
 	for _, id := range suspects(m.state.Data.Identity.MemberID, own.Hash, others) {
 		if err := m.raiseCorrupt(ctx, id); err != nil {
 			m.logger.Error("failed to raise the alarm CORRUPT", zap.String("member-id", hex(id)), zap.Error(err))
@@ -210,15 +211,16 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 			others = append(others, otherHash{id: one.ID})
 		}
 	}
+	asking, cancel := context.WithTimeout(ctx, hashTimeout) // the hash of this member has no time limit
+	defer cancel()
 	for round := range hashRounds {
-		if round > 0 && !pause(ctx) {
+		if round > 0 && !pause(asking) {
 			break
 		}
-		// The timeout is for the other members. This one ends its hash only if it stops.
-		if own, _, err = m.service.HashKV(context.WithoutCancel(ctx), revision); err != nil || len(ask) == 0 {
+		if own, _, err = m.service.HashKV(ctx, revision); err != nil || len(ask) == 0 {
 			return own, others, err
 		}
-		if all := m.askHashes(ctx, own, ask, others); all || revision != 0 {
+		if all := m.askHashes(asking, own, ask, others); all || revision != 0 {
 			break
 		}
 	}

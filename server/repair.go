@@ -127,8 +127,6 @@ func (m *Member) confirmRepair(ctx context.Context) error {
 	if !m.repaired {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
-	defer cancel()
 	self := m.state.Data.Identity.MemberID
 	own, others, err := m.compareHashes(ctx, 0)
 	switch {
@@ -140,6 +138,8 @@ func (m *Member) confirmRepair(ctx context.Context) error {
 		m.logger.Warn("the repaired state cannot be compared with another member: the alarm CORRUPT stays", zap.String("member-id", hex(self)))
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
+	defer cancel()
 	if err := m.proposeAlarm(ctx, etcdserverpb.AlarmRequest_DEACTIVATE, member.Alarm{MemberID: self, Type: etcdserverpb.AlarmType_CORRUPT}); err != nil {
 		return fmt.Errorf("--repair-corruption: disarm the alarm CORRUPT: %w", err)
 	}
