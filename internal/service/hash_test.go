@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
@@ -18,7 +19,7 @@ func TestHash_EndsWithItsCallerOrTheMember(t *testing.T) {
 	require.NoError(t, err)
 	cancel()
 	_, _, err = f.service.HashKV(ctx, 0)
-	require.ErrorIs(t, err, context.Canceled)
+	require.Equal(t, codes.Canceled, status.Code(err))
 
 	f.service.Drain()
 	for _, method := range []string{"Hash", "HashKV"} {

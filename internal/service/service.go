@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -142,7 +143,7 @@ func New(c Config) *Service {
 }
 
 // Drain announces that the member is about to stop. Streams without an end of their own end,
-// and the health status is NOT_SERVING. Calls are served until Close.
+// and the health status is NOT_SERVING. Hashes fail; other calls are served until Close.
 func (s *Service) Drain() { s.drained.Do(func() { close(s.drain) }) }
 
 // Close stops the workers, and answers waiting calls with errs.Stopped. The replica must have
@@ -244,6 +245,9 @@ func fail(c *rpc.Call, err error) { c.Fail(statusOf(err)) }
 func statusOf(err error) (codes.Code, string) {
 	if errors.Is(err, store.ErrDead) {
 		err = errs.Stopped
+	}
+	if st, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
+		return st.GRPCStatus().Code(), st.GRPCStatus().Message()
 	}
 	return errs.Status(err)
 }

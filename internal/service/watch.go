@@ -100,7 +100,8 @@ func (w *watches) close() {
 	w.runner.Close()
 }
 
-// leaderlessLooks is how many checks in a row may find no leader.
+// leaderlessLooks is the number of checks in a row without a leader that ends the streams that
+// require one.
 const leaderlessLooks = 3
 
 // routineKeep calls the hub's Tick, and ends streams when the leader is gone or the member
