@@ -195,7 +195,7 @@ func unpackFile(fs vfs.FS, dir string, r io.Reader, most int64, rest func()) (in
 	if err != nil {
 		return 0, wrap(err)
 	}
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 1 << 20}) // one sync of all would delay those of logs on this disk
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 1 << 20}) // one large sync would delay the raft log's syncs
 	_, err = io.CopyN(f, r2, size)
 	if err == nil {
 		err = f.Sync()

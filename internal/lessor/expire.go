@@ -138,7 +138,7 @@ func (e *expired) Done(_ any, err error) {
 	switch {
 	case err == nil:
 		c.expired.Add(1)
-	case !errors.Is(err, errs.LeaseNotFound): // a client has revoked it already
+	case !errors.Is(err, errs.LeaseNotFound): // retry, unless a client has revoked the lease
 		c.mu.Lock()
 		c.mu.keeper.Retry(e.id, c.now())
 		c.mu.Unlock()

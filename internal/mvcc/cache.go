@@ -16,7 +16,7 @@ type value struct {
 const valueOverhead = 72
 
 // cache limits the bytes of the values that are attached to versions. A hit is one atomic load.
-// Only filling and evicting take the lock. Values are evicted by a clock algorithm: a value
+// Only misses, filling and evicting take the lock. Values are evicted by a clock algorithm: a value
 // that was used stays for a second round.
 type cache struct {
 	budget int64

@@ -35,8 +35,8 @@ type tombstone struct {
 	total   int64
 }
 
-// recordBytes returns the size of a version's record in the store: its key there and the
-// encoded KeyValue.
+// recordBytes returns the bytes in use for a version: its encoded KeyValue, 17 for its revision, and
+// 1 more for a tombstone.
 func recordBytes(key string, v *version) int64 {
 	const revisionKey, mark = 17, 1
 	if !v.live() {

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// fanout is the largest number of keys in a leaf, and of children in an inner node. A copy
-	// of a leaf costs its keys and 12 bytes for each. A smaller fanout makes the tree deeper,
+	// fanout is the largest number of keys in a leaf, and of children in an inner node. A new
+	// key copies its leaf: all keys, and 12 bytes for each. A smaller fanout makes the tree deeper,
 	// and each search slower.
 	fanout = 64
 	// fatNode is the size of the keys at which a node is split before it is full. So the copy
