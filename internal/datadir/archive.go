@@ -37,14 +37,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type archive struct {
 	fs    vfs.FS
 	dir   string
-	names []string // still to come
+	names []string // the files that are not opened yet
 	part  io.Reader
-	file  vfs.File // that is being read
+	file  vfs.File // the file being read, or nil
 	sum   hash.Hash32
 	ended bool
 }
 
-// newArchive reads a directory with files that do not change any more.
+// newArchive returns an archive of dir. The files in dir must not change any more.
 func newArchive(fs vfs.FS, dir string) (*archive, error) {
 	names, err := fs.List(dir)
 	if err != nil {
@@ -114,7 +114,7 @@ func (a *archive) open(name string) error {
 	return nil
 }
 
-// Close lets go of the file that is being read.
+// Close closes the file that is being read.
 func (a *archive) Close() error {
 	if a.file == nil {
 		return nil
@@ -168,7 +168,7 @@ func unpack(fs vfs.FS, dir string, r io.Reader, room func(bytes int64) error, re
 	return wrap(errors.Join(d.Sync(), d.Close()))
 }
 
-// unpackFile writes the next file, which has at most so many bytes.
+// unpackFile writes the next file and returns its size. It refuses a size above the limit most.
 func unpackFile(fs vfs.FS, dir string, r io.Reader, most int64, rest func()) (int64, error) {
 	sum := crc32.New(castagnoli)
 	r2 := io.TeeReader(r, sum)

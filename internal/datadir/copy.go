@@ -7,11 +7,12 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// copyCacheBytes is the room for blocks of a copy: it is read in order, so none is needed twice.
+// copyCacheBytes is the size of a copy's block cache. A copy is read in order, so no block is
+// needed twice.
 const copyCacheBytes = 1 << 20
 
-// Copy is a verified copy of the store, opened for reading. It shares its tables with the
-// store, which goes on meanwhile. Its owner closes it, before Data is closed.
+// Copy is a verified copy of the store, opened for reading. It shares its tables with the store,
+// which stays in use. Its owner closes it, before Data is closed.
 type Copy struct {
 	Store *store.Store
 	// Applied is the last entry with effects in the copy.
@@ -19,10 +20,10 @@ type Copy struct {
 
 	data  *Data
 	dir   string
-	fatal error // set before the read that met it returns
+	fatal error // the error from OnFatal; set before the failing read returns
 }
 
-// Copy makes a copy of the store as it is, durable. An error names a damaged file.
+// Copy makes a durable copy of the current store. If a file is damaged, the error names it.
 func (d *Data) Copy() (*Copy, error) {
 	c := &Copy{data: d, dir: d.copyDir()}
 	if err := d.options.AroundCheckpoint(c.make); err != nil {
@@ -31,8 +32,8 @@ func (d *Data) Copy() (*Copy, error) {
 	return c, nil
 }
 
-// Close closes the store of the copy and deletes it. It also returns the error of a damaged
-// read.
+// Close closes the store of the copy and deletes it. It also returns the error of any read that
+// has found damage.
 func (c *Copy) Close() error { return errors.Join(c.closeStore(), c.remove()) }
 
 func (c *Copy) closeStore() error { return errors.Join(c.Store.Close(), c.fatal) }
@@ -67,7 +68,7 @@ func (c *Copy) make() error {
 	case !ok:
 		err = fmt.Errorf("datadir: the copy in %s has no record of the applied entry", c.dir)
 	case c.Applied.Index < least.Index:
-		// The engine takes the good beginning of a damaged manifest for the whole.
+		// The engine reads a manifest up to the damage, and silently ignores the rest.
 		err = fmt.Errorf("datadir: the manifest in %s is damaged: its copy ends at entry %d, the store at %d", from.Dir(), c.Applied.Index, least.Index)
 	}
 	if err != nil {

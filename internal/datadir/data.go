@@ -21,26 +21,26 @@ type Options struct {
 	// Path is the data directory, Log the directory of the raft log; "" for its
 	// usual place in the data directory.
 	Path, Log string
-	// Store and WAL are the options of the two, without their places and
-	// identities.
+	// Store and WAL are the options of the store and the log. Open sets their file system, directories
+	// and IDs.
 	Store store.Options
 	WAL   wal.Options
-	// KeptEntries, unless 0, is how many entries that the store has are read into memory, in addition
-	// to those that it lacks.
+	// KeptEntries, unless 0, limits the applied log entries that Open reads into memory. Entries that
+	// are not applied yet are always read.
 	KeptEntries uint64
 	// Begin returns the start state of a member. It is called only if there is no data yet.
 	Begin func() (Beginning, error)
-	// Locked, if set, is called when the directory is locked and nothing in it
-	// has been opened or made: the moment to make room.
+	// Locked, if set, is called when the directory is locked and nothing in it has been opened or
+	// made, so that the caller can free disk space first.
 	Locked func()
 	// Background, if set, runs slow work. Otherwise each piece of work has a goroutine of its own,
 	// which Close waits for.
 	Background func(func())
-	// Room, if set, returns an error if the disk has no room for so many bytes more:
-	// of a snapshot, or of tables that are rewritten.
+	// Room, if set, returns an error if the disk has no room for that many more bytes. It is called
+	// for snapshots and for defragmentation.
 	Room func(bytes int64) error
-	// Pace, if set, is called when the tables of a snapshot are about to be verified. The
-	// verification calls rest before each read, and rest may wait so that requests go on.
+	// Pace, if set, is called when the tables of a snapshot are about to be verified. The verification
+	// calls rest before each read, and rest may sleep to leave time for requests.
 	Pace func() (rest func())
 	// AroundCheckpoint, if set, makes each copy of the store: it calls copy once and
 	// returns its error.
@@ -56,35 +56,35 @@ type Beginning struct {
 	// ClusterID, unless 0, is the cluster that this member joins, instead of Members. The
 	// cluster has added the member, and sends it the state.
 	ClusterID uint64
-	// Fill, if set, writes a state that comes from elsewhere, with the members. The log begins
-	// after the entry that it returns, with Entries and HardState.
+	// Fill, if set, writes an imported state, including the members. The log begins after the entry
+	// that it returns, with Entries and HardState.
 	Fill      func(*store.Store) (store.Applied, error)
 	Entries   []*raftpb.Entry
 	HardState *raftpb.HardState
 }
 
-// NewCluster is the beginning of a member of a new cluster.
+// NewCluster returns the Options.Begin for a member of a new cluster.
 func NewCluster(self uint64, members []member.Member) func() (Beginning, error) {
 	return func() (Beginning, error) { return Beginning{Self: self, Members: members}, nil }
 }
 
-// Data has a store and a log that belong together. The log belongs to the caller, who must
-// close it before Close.
+// Data has a store and a log that belong together. The caller owns the log, and must close it
+// before Close.
 type Data struct {
 	Identity  store.Identity
 	Log       *wal.Log
 	Recovered *wal.Recovered
-	// Applied is the last entry that the store has at start, durably.
+	// Applied is the last entry that was durable in the store at Open.
 	Applied store.Applied
 
 	options   *Options
 	directory *directory
-	store     atomic.Pointer[store.Store] // in force
+	store     atomic.Pointer[store.Store] // the active store
 	snapshots snapshots
 }
 
 // Open locks and opens the directory, or creates it. If the store and the log do not belong
-// together, the error has both numbers.
+// together, the error has the entry index or term of each.
 func Open(o Options) (*Data, error) {
 	dir, err := openDirectory(o.FS, o.Path, o.Log, o.Locked)
 	if err != nil {
@@ -109,11 +109,12 @@ func Open(o Options) (*Data, error) {
 // Warnings returns messages about the directory for operators.
 func (d *Data) Warnings() []string { return d.directory.warnings }
 
-// Store is the store in force.
+// Store returns the store in force.
 func (d *Data) Store() *store.Store { return d.store.Load() }
 
-// Close closes the store and all stores that wait for a reader, and unlocks the directory.
-// There must be no reader, and no snapshot that is being sent or received.
+// Close waits until retired stores are closed, deletes unused received stores, closes the store,
+// and unlocks the directory. There must be no reader, and no snapshot that is being sent or
+// received.
 func (d *Data) Close() error {
 	d.snapshots.retiring.Wait()
 	return errors.Join(d.dropReceived(), d.Store().Close(), d.directory.lock.Close())
@@ -156,8 +157,7 @@ func (d *Data) open(o *Options) error {
 	return nil
 }
 
-// openLog opens the log beside the store, and checks that the one continues the
-// other.
+// openLog opens the log, and checks that it continues from the store's last applied entry.
 func (d *Data) openLog(o *Options) error {
 	var ok bool
 	var err error
@@ -313,7 +313,7 @@ func makeStore(o store.Options, id store.Identity, fill func(*store.Store) (stor
 	return from, errors.Join(err, s.Close()) // Close flushes
 }
 
-// makeLog makes the log of a new cluster.
+// makeLog makes the log of a member of a new cluster, or the empty log of a joining member.
 func makeLog(o wal.Options, entries []*raftpb.Entry) error {
 	l, err := wal.Create(o, wal.Position{}, nil)
 	if err != nil {
@@ -331,7 +331,7 @@ func makeLog(o wal.Options, entries []*raftpb.Entry) error {
 	return errors.Join(err, l.Close())
 }
 
-// continueLog makes the log of a state that comes from elsewhere.
+// continueLog makes the log for an imported state; see Beginning.Fill.
 func continueLog(o wal.Options, from wal.Position, begin *Beginning) error {
 	l, err := wal.Create(o, from, &raftpb.HardState{Term: proto.Uint64(from.Term), Commit: proto.Uint64(from.Index)})
 	if err != nil {

@@ -40,9 +40,9 @@ func LogPath(disk vfs.FS, path, wal string) string {
 type directory struct {
 	fs   vfs.FS
 	path string // of the data directory
-	home string // where the stores and their pointer lie
+	home string // the directory of the stores and of currentFile
 	log  string
-	// inside means that the log is in the directory itself.
+	// inside means that no log directory was configured, so the log is inside the data directory.
 	inside bool
 	lock   io.Closer
 	// warnings are for the operator.
@@ -89,8 +89,8 @@ func (d *directory) exists(path string) (bool, error) {
 	return err == nil, wrap(err)
 }
 
-// beginRestore records that a restore has begun. If it is cut short, no member starts with a part
-// of the state, or without it.
+// beginRestore records that a restore has begun. If the restore is interrupted, the record keeps a
+// member from starting with a partial or empty state.
 func (d *directory) beginRestore() error {
 	if err := d.fs.MkdirAll(d.home, 0o700); err != nil {
 		return wrap(err)
@@ -110,9 +110,9 @@ func (d *directory) refuseRestoring() error {
 	return err
 }
 
-// beginBootstrap deletes the files of an interrupted bootstrap, and records that another one
-// runs. It refuses a directory with a store or log that no bootstrap has left. The record has
-// the path of the new log, and only that log is deleted.
+// beginBootstrap deletes the files of an interrupted bootstrap, and records that another one runs.
+// It refuses a directory with a store or log that is not from an interrupted bootstrap. The record
+// has the path of the new log, and only that log is deleted.
 func (d *directory) beginBootstrap() error {
 	interrupted, log, err := d.note(d.file(bootstrappingFile))
 	if err != nil {
@@ -168,9 +168,9 @@ func (d *directory) read(path string, most int64) (content []byte, there bool, e
 	return b, true, wrap(err)
 }
 
-// syncAncestors makes the name of a directory durable, and the names of its parents, because
-// their creator may not have done so. It skips directories that this process may not open, or that
-// a read-only file system cannot sync, since it did not create them.
+// syncAncestors makes the name of a directory durable, and the names of its parents, because their
+// creator may not have done so. It stops at the first directory that it may not open, or that a
+// read-only file system cannot sync, since this process did not create that one.
 func (d *directory) syncAncestors(path string) error {
 	for above := d.fs.PathDir(path); ; path, above = above, d.fs.PathDir(above) {
 		if err := d.syncDir(above); errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) {

@@ -12,7 +12,7 @@ func pointer(name string) string {
 	return fmt.Sprintf("%s %08x\n", name, crc32.Checksum([]byte(name), castagnoli))
 }
 
-// point puts a store in force, durably.
+// point puts a store in force by durably writing its name to currentFile.
 func (d *directory) point(name string) error { return d.write(d.file(currentFile), pointer(name)) }
 
 // store returns the path of the store in force; "" in a directory that has no member yet.

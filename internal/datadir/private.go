@@ -19,7 +19,7 @@ const (
 func Private(disk vfs.FS) vfs.FS { return privateFS{disk} }
 
 // privateFS creates directories and files with access for their owner only, for any umask. The
-// storage engine requests more.
+// storage engine requests wider permissions.
 type privateFS struct{ vfs.FS }
 
 // Unwrap implements vfs.FS.

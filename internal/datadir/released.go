@@ -41,7 +41,7 @@ func (d *directory) moveReleased() error {
 	if err := d.refuseTwice(&old, name); err != nil {
 		return err
 	}
-	// With the record of a bootstrap, the next start would delete a log that is in force.
+	// If the record of a bootstrap remained, the next start would delete a log that is in force.
 	if err := old.clearBootstrap(); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (d *directory) move(from, to string) error {
 	return errors.Join(d.syncDir(d.fs.PathDir(to)), d.syncDir(d.fs.PathDir(from)))
 }
 
-// moveLog moves the log, unless the settings have its path. A log on a disk of its own, or
+// moveLog moves the log, unless a log directory is configured. A log on a disk of its own, or
 // behind a link, cannot be moved and stays.
 func (d *directory) moveLog(old *directory) error {
 	from, to := old.file(releasedLog), d.log

@@ -19,7 +19,7 @@ type snapshots struct {
 	mu struct {
 		sync.Mutex
 		made     int
-		copies   map[uint64]string // directories of copies, by the entry they go up to
+		copies   map[uint64]string // directories of copies, by the index of their last entry
 		received []*received       // complete, and not in force
 	}
 	receiving sync.Mutex
@@ -65,7 +65,7 @@ func (d *Data) Checkpoint() (store.Applied, error) {
 	return a, err
 }
 
-// Archive reads the copy that goes up to an entry. The caller closes it.
+// Archive returns the copy that ends at entry index, as an archive. The caller closes it.
 func (d *Data) Archive(index uint64) (io.ReadCloser, error) {
 	dir, err := d.copyOf(index)
 	if err != nil {
@@ -109,7 +109,7 @@ func (a *temporaryArchive) Close() error {
 	return errors.Join(a.archive.Close(), wrap(a.fs.RemoveAll(a.dir)))
 }
 
-// OpenCopy opens the copy that goes up to an entry for reading. The caller closes it.
+// OpenCopy opens the copy that ends at entry index, read-only. The caller closes it.
 func (d *Data) OpenCopy(index uint64) (*store.Store, error) {
 	dir, err := d.copyOf(index)
 	if err != nil {
@@ -120,7 +120,7 @@ func (d *Data) OpenCopy(index uint64) (*store.Store, error) {
 	return store.Open(o)
 }
 
-// copyOf returns the directory of the copy that goes up to an entry.
+// copyOf returns the directory of the copy that ends at entry index.
 func (d *Data) copyOf(index uint64) (string, error) {
 	s := &d.snapshots
 	s.mu.Lock()
@@ -132,7 +132,7 @@ func (d *Data) copyOf(index uint64) (string, error) {
 	return dir, nil
 }
 
-// Discard deletes the copy that goes up to an entry. Its readers get an error.
+// Discard deletes the copy that ends at entry index. Its open readers may get an error.
 func (d *Data) Discard(index uint64) error {
 	s := &d.snapshots
 	s.mu.Lock()
@@ -165,7 +165,7 @@ func (d *Data) ReceiveDatabase(index, term uint64, r io.Reader, fill func(path s
 	return d.receiveBy(index, term, r, func(dir string) error {
 		path := dir + ".db"
 		bytes, err := d.save(path, r)
-		if err == nil && d.options.Room != nil { // the store comes beside the file
+		if err == nil && d.options.Room != nil { // the store needs space in addition to the file
 			err = d.options.Room(bytes)
 		}
 		if err == nil {
@@ -197,10 +197,11 @@ func (d *Data) save(path string, r io.Reader) (bytes int64, err error) {
 	return bytes, errors.Join(err, wrap(f.Close()))
 }
 
-// saveStep is how much is written before the room on the disk is looked at again.
+// saveStep is how many bytes save writes between two checks of the free disk space.
 const saveStep = 16 << 20
 
-// fill makes a store, as one that came from another member of this cluster.
+// fill creates a store in dir with this member's identity, so that adopt accepts it. It calls write
+// to add the state.
 func (d *Data) fill(dir string, write func(*store.Store) error) error {
 	o := d.options.Store
 	o.Dir = dir
@@ -317,8 +318,8 @@ func (d *Data) receive(in *received, make func(dir string) error) error {
 	return d.directory.syncDir(d.directory.home)
 }
 
-// adopt checks a received store against its announcement, and writes this member's identity into
-// it.
+// adopt checks that a received store is of this cluster and has the announced index and term, and
+// writes this member's identity into it.
 func (d *Data) adopt(in *received) error {
 	a, _, err := in.store.Applied()
 	if err != nil {

@@ -80,7 +80,7 @@ func load(l *mvcc.Listing) (records [][]byte, err error) {
 }
 
 // Fits reports whether the records that operations read for their answer fit into room,
-// whichever branches nested transactions take. It takes the room.
+// whichever branches nested transactions take. It subtracts them from room.
 func Fits(v *mvcc.View, ops []*etcdserverpb.RequestOp, room *mvcc.Room) bool {
 	for _, op := range ops {
 		fits := true
@@ -111,8 +111,8 @@ func FitsDelete(v *mvcc.View, r *etcdserverpb.DeleteRangeRequest, room *mvcc.Roo
 	return !r.PrevKv || v.Fits(&etcdserverpb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd}, room)
 }
 
-// Chosen returns the operations that a transaction would run in a view. Those of nested
-// transactions are in their places.
+// Chosen returns the operations that a transaction would run in a view. A nested transaction is
+// replaced by the operations of its chosen branch.
 func Chosen(v *mvcc.View, r *etcdserverpb.TxnRequest) ([]*etcdserverpb.RequestOp, error) {
 	p, err := choose(v, r)
 	if err != nil {
@@ -145,9 +145,9 @@ func Held(v *mvcc.View, ops []*etcdserverpb.RequestOp) (n int64) {
 
 // Largest is the request of a batch that has made the most changes.
 type Largest struct {
-	Data []byte // of its entry
-	// Result is nil unless a client of this member was answered, with records that were
-	// all read by then. It must not be changed.
+	Data []byte // the data of the request's log entry
+	// Result is nil unless the request has succeeded for a client of this member, and left no
+	// records to be read later. It must not be changed.
 	Result  *Result
 	changes int64
 }

@@ -18,7 +18,7 @@ const clusterVersionMeta = "cluster-version"
 // downgradeMeta is the name of the store's record of the target version of a downgrade.
 const downgradeMeta = "downgrade"
 
-// removedMark replaces the entry of a removed member.
+// removedMark is the value that is stored under the ID of a removed member.
 const removedMark = "removed"
 
 // LoadMembers reads the members of a cluster, its alarms and versions from a store.
@@ -67,7 +67,7 @@ func LoadMembers(s *store.Store) (v *member.View, err error) {
 	return v, nil
 }
 
-// applyChange decides a configuration change.
+// applyChange applies or refuses a configuration change, and returns the change to pass to raft.
 func (m *Machine) applyChange(e *raftpb.Entry, wanted func(uint64) bool) (*raftpb.ConfChange, error) {
 	next, c, err := m.members.Change(e.GetData(), m.options.MaxLearners)
 	if c == nil {

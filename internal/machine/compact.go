@@ -33,12 +33,12 @@ func (m *Machine) compact(r *etcdserverpb.CompactionRequest, mine bool, res *Res
 	return nil
 }
 
-// SweepDue reports whether Sweep has work. It has the same callers as Sweep.
+// SweepDue reports whether Sweep has work. It must not run concurrently with Apply or Sweep.
 func (m *Machine) SweepDue() bool { return len(m.sweeps) > 0 || m.keys.SweepDue() }
 
 // Sweep deletes a part of the garbage of compactions, and reports whether there is more to do
-// now. Garbage that a reader still needs stays until a later call. It must not run beside
-// Apply.
+// now. Garbage that a reader still needs stays until a later call. It must not run concurrently
+// with Apply.
 func (m *Machine) Sweep() (more bool, err error) {
 	if !m.SweepDue() {
 		return false, nil

@@ -8,8 +8,8 @@
 // index are one batch of the store. Then the pointer to the immutable View is replaced, and
 // after that clients get their answers.
 //
-// A few small records for an answer are read here. Others are listed, and the goroutine that
-// answers reads them later.
+// A few small records for an answer are read here. Others go into an mvcc.Listing, which the
+// goroutine that sends the answer reads later.
 //
 // Nothing in this package reads a clock, uses random numbers, ranges over a map or depends on a
 // setting of this member if that would change the result.

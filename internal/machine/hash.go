@@ -9,9 +9,9 @@ import (
 )
 
 // Hash returns the hash of the replicated state: CRC-32C over the keyspace (see
-// mvcc.View.Hash), the members, the alarms, the version of the cluster and the leases. Equal
-// members of this implementation have equal hashes. wanted and the errors are those of
-// mvcc.View.HashWhile.
+// mvcc.View.Hash), the members, the alarms, the version of the cluster and the leases. Members
+// of this implementation with equal states have equal hashes. wanted and the errors are those
+// of mvcc.View.HashWhile.
 func (v *View) Hash(wanted func() error) (uint32, error) {
 	keys, err := v.Keys.HashWhile(0, wanted)
 	if err != nil {

@@ -29,15 +29,15 @@ type View struct {
 
 // Result is the result of a request.
 type Result struct {
-	// Revision is the keyspace's after the request.
+	// Revision is the revision of the keyspace after the request.
 	Revision int64
 	// PrevKV is the record that a put has replaced, if it was requested.
 	PrevKV []byte
 	// Deleted is the number of deleted keys. PrevKVs has their records, if they were requested.
 	Deleted int64
 	PrevKVs [][]byte
-	// Later, if set, lists what belongs into PrevKV or PrevKVs: it was too much to be read
-	// while entries were applied. See Listings.
+	// Later, if set, lists the records for PrevKV or PrevKVs, which were too large or too many to be
+	// read while entries were applied. See Listings.
 	Later *mvcc.Listing
 	// Range answers a range that went through the log.
 	Range mvcc.Result
@@ -65,14 +65,14 @@ type Machine struct {
 	view    atomic.Pointer[View]
 
 	durable uint64 // the last durable entry, as last read from the store
-	flushes uint64 // the store's number of flushes then
+	flushes uint64 // the store's number of flushes when durable was read
 
 	request etcdserverpb.InternalRaftRequest // reused from entry to entry
-	batch   *store.Batch                     // of the Apply that runs
-	effects Effects                          // of the Apply that runs, or has run
+	batch   *store.Batch                     // the batch of the running Apply
+	effects Effects                          // the result of the running or the last Apply
 	results []Result
 	judged  judged
-	room    mvcc.Room // for the answer to the request that is applied
+	room    mvcc.Room // limits the reads for the answer to the current request
 	largest Largest   // of the last Apply
 
 	sweeps []sweep // compactions with a sweep that a caller may wait for
@@ -89,15 +89,15 @@ type Options struct {
 	// shorter one gets MinTTL.
 	MaxLearners int
 	MinTTL      int64
-	// Compaction, if set, is called when a compaction was applied, and again, with ended, when
-	// all its garbage is deleted from the store. It must not block.
+	// Compaction, if set, is called when a compaction was applied, and again, with ended set to true,
+	// when all its garbage is deleted from the store. It must not block.
 	Compaction func(revision int64, ended bool)
 	// OnAuthChange, if set, is called with each new state of users and roles before it is
 	// published. So watches without permission end before they get any later event.
 	OnAuthChange func(*auth.View)
 }
 
-// New builds a Machine over the state in the store, which keys was loaded from.
+// New builds a Machine over the state in s. keys must have been loaded from s.
 func New(s *store.Store, keys *mvcc.Update, o Options) (*Machine, error) {
 	l, err := Load(s, keys)
 	if err != nil {
@@ -118,7 +118,7 @@ type Loaded struct {
 	applied uint64
 }
 
-// Load reads the state in a store, which keys was loaded from.
+// Load reads the state in s. keys must have been loaded from s.
 func Load(s *store.Store, keys *mvcc.Update) (*Loaded, error) {
 	members, err := LoadMembers(s)
 	if err != nil {
@@ -140,8 +140,8 @@ func Load(s *store.Store, keys *mvcc.Update) (*Loaded, error) {
 	return &Loaded{s, keys, leases, members, users, applied.Index}, nil
 }
 
-// Replace replaces the present state and publishes the new one. It must not run beside Apply.
-// Callers that wait for a sweep of the old state are told that it has ended.
+// Replace replaces the present state and publishes the new one. It must not run concurrently with
+// Apply. Callers that wait for a sweep of the old state are told that it has ended.
 func (m *Machine) Replace(l *Loaded) {
 	m.store, m.keys, m.leases, m.members, m.auth, m.durable, m.flushes = l.store, l.keys, l.leases, l.members, l.auth, 0, 0
 	for _, sweep := range m.sweeps {
@@ -179,7 +179,8 @@ type Effects struct {
 	Changes []mvcc.Change
 	// Leases has the changes of leases, in order. They may be kept.
 	Leases []lease.Change
-	// Logins has the logins since authentication was last disabled, in order. They may be kept.
+	// Logins has the logins of the batch, in order, except those before an entry that disabled
+	// authentication. They may be kept.
 	Logins []Login
 	// ConfChanges has the decision about each configuration change, for raft, and Conf the
 	// configuration after them.
@@ -315,7 +316,7 @@ func (e *fatalError) Error() string { return e.err.Error() }
 
 func (e *fatalError) Unwrap() error { return e.err }
 
-// isOfEtcd2 reports whether a request changes the store of etcd 2. Members of upstream's before 3.6
+// isOfEtcd2 reports whether a request changes the store of etcd 2. Upstream members before 3.6
 // write their names and the version of the cluster there, and a converted log may have such
 // entries. This program writes both anew after a start.
 func isOfEtcd2(r *etcdserverpb.InternalRaftRequest) bool {
@@ -354,7 +355,7 @@ func (m *Machine) apply(r *etcdserverpb.InternalRaftRequest, index uint64, room 
 	case r.DowngradeInfoSet != nil:
 		return m.setDowngrade(r.DowngradeInfoSet)
 	case r.DowngradeVersionTest != nil:
-		return nil // upstream's own test of its versions
+		return nil // only upstream's downgrade tests use this request
 	case r.Range != nil:
 		if room == nil {
 			return nil // changes nothing

@@ -16,13 +16,14 @@ const putOverhead = 256
 // CostOfGrant is counted for each lease.
 const CostOfGrant = 64
 
-// CostOfPut returns the most that a put may add to the size.
+// CostOfPut returns the bytes that the quota check charges for a put. A value that IgnoreValue
+// keeps is not included.
 func CostOfPut(r *etcdserverpb.PutRequest) int64 {
 	return putOverhead + int64(len(r.Key)) + int64(len(r.Value))
 }
 
-// CostOfTxn returns the most that either branch of a transaction may add to the size; 0 if
-// neither puts a key.
+// CostOfTxn returns the cost of the more expensive branch of a transaction; 0 if neither puts a
+// key.
 func CostOfTxn(r *etcdserverpb.TxnRequest) int64 {
 	return max(costOfOps(r.Success), costOfOps(r.Failure))
 }
@@ -39,8 +40,8 @@ func costOfOps(ops []*etcdserverpb.RequestOp) (cost int64) {
 	return cost
 }
 
-// Exceeded reports whether a request of this cost would exceed the quota beside inUse bytes. A
-// request without cost never does.
+// Exceeded reports whether a request of this cost would exceed the quota if inUse bytes are
+// already used. A request without cost never does.
 func (q Quota) Exceeded(inUse, cost int64) bool {
 	return q > 0 && cost > 0 && inUse+cost >= int64(q)
 }
@@ -50,8 +51,8 @@ func (q Quota) Exceeded(inUse, cost int64) bool {
 // errs.NoSpace, and the member that gets this error raises the alarm.
 func (m *Machine) over(cost int64) bool { return m.options.Quota.Exceeded(m.keys.InUse(), cost) }
 
-// ErrOverQuota is errs.NoSpace for a client. It means that this member's own quota is exceeded,
-// not that an alarm is raised.
+// ErrOverQuota wraps errs.NoSpace, which is the error that a client gets. It means that this
+// member's own quota is exceeded, not that an alarm is raised.
 var ErrOverQuota = fmt.Errorf("%w", errs.NoSpace)
 
 func unlessOver(over bool, err error) error {

@@ -30,7 +30,7 @@ type Rights struct {
 	// nil.
 	Known *auth.Rights
 
-	leases []int64 // leases with keys that may all be written, as found before
+	leases []int64 // leases that have already passed the check for write permission
 }
 
 // forbidden returns the reason to refuse a request, or nil. Requests without a case here are

@@ -137,8 +137,8 @@ func (m *Machine) checkPath(now *mvcc.View, p *path, gone *mvcc.Ranges) error {
 	return nil
 }
 
-// run makes the changes and reads of a path. Without room it leaves out the reads: no client
-// of this member waits for them.
+// run makes the changes and reads of a path. If room is nil, it skips the reads: no client of
+// this member waits for them.
 func (m *Machine) run(p *path, room *mvcc.Room, res *TxnResult) error {
 	res.Succeeded = p.succeeded
 	res.Ops = make([]OpResult, len(p.ops))

@@ -26,7 +26,7 @@ type cache struct {
 		head   int
 		count  int
 		bytes  int64
-		misses uint // of wants, while the cache was full
+		misses uint // calls of wants that found the cache full
 	}
 }
 
@@ -44,8 +44,9 @@ func (c *cache) get(v *version) []byte {
 	return x.kv
 }
 
-// admitEvery is the number of misses for which a full cache takes one value. So a value that is read
-// often enters soon, and most values that are read once cause no garbage and no eviction.
+// admitEvery sets the admission rate of a full cache: one value in admitEvery misses. So a value
+// that is read often enters soon, and most values that are read once cause no garbage and no
+// eviction.
 const admitEvery = 7
 
 // wants reports whether the value of v should be cached after a miss.

@@ -10,10 +10,10 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// Changes calls fn for each change in the store from the revision from on, in
-// order, up to the revision of the view. It ends after a whole revision: after so
-// many revisions, after so many bytes of records, or when fn has returned false.
-// next is the revision to continue with.
+// Changes calls fn for each change in the store from the revision from on, in order, up to the
+// revision of the view. It stops early at the limit revisions, at the limit bytes (the size of
+// the records), or when fn has returned false, but never within a revision. next is the
+// revision to continue with.
 //
 // The Change is valid until fn returns, with its record and key. Errors:
 // errs.Compacted if the history since from is incomplete, or a failure of the

@@ -16,7 +16,7 @@ type garbage struct {
 	// tombstones become due when the compacted revision is above them. A tombstone at the
 	// compacted revision is kept, for watchers that begin there.
 	tombstones queue[tombstone]
-	// Totals at the last compaction, of the garbage that was due then.
+	// The running totals of the two queues, up to the last element that a compaction has made due.
 	replacedTotal, tombstoneTotal int64
 	// compactions has the compactions that are not swept yet.
 	compactions []compaction
@@ -50,7 +50,7 @@ func recordBytes(key string, v *version) int64 {
 func (g *garbage) push(key string, v, old *version) {
 	if old != nil {
 		n := int64(0)
-		if old.live() { // a tombstone's record goes with the tombstones
+		if old.live() { // a tombstone's record is counted in g.tombstones
 			n = recordBytes(key, old)
 		}
 		if last := g.replaced.last(); last != nil {
@@ -167,14 +167,14 @@ func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
 	if !g.due(c) {
 		return false
 	}
-	// It never decreases, although a later pin may be lower: swept versions are missing for new
+	// sweeping never decreases, although a later pin may be lower: swept versions are missing for new
 	// readers, too.
 	u.keyspace.sweeping.Store(max(c, u.keyspace.sweeping.Load()))
 	// A concurrent pin either has read the new value of sweeping, or is found here.
 	c = u.keyspace.pins.below(c)
 	for ; n > 0 && !g.replaced.empty() && g.replaced.front().version.main <= c; n-- {
 		v := g.replaced.pop().version
-		// A tombstone's own record goes with the tombstones.
+		// The record of a tombstone is deleted by the next loop.
 		if old := v.older.Swap(nil); old.live() {
 			b.DeleteRecord(old.revision(), false, int(old.size))
 			u.swept.Records++
@@ -195,7 +195,7 @@ func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
 // compactions that are swept completely.
 type Swept struct{ Records, Compactions uint64 }
 
-// Swept returns the counters. It must not run beside Sweep.
+// Swept returns the counters. It must not run concurrently with Sweep.
 func (u *Update) Swept() Swept { return u.swept }
 
 // SweptTo returns the compacted revision up to which everything is swept.

@@ -1,10 +1,10 @@
 // Package mvcc is the versioned keyspace: the versions of all keys, and how they are read at a
 // revision.
 //
-// Its nouns:
+// Terms:
 //
-//   - A version is one state of one key: the revision that made it, the revision that created its
-//     generation, and the number of puts since then. The count of a tombstone is 0. A published
+//   - A version is one state of one key: the revision that made it, the revision that last created
+//     the key, and the number of puts since then. The count of a tombstone is 0. A published
 //     version never changes.
 //   - An item is the chain of a key's versions, newest first. A reader at revision R walks from the
 //     head to the first version at or below R. An overwrite only extends the chain.
@@ -15,6 +15,6 @@
 //     At the end of a batch it writes the changes to the store and publishes a new View.
 //
 // The store has values as encoded KeyValue messages, which are copied into replies unchanged. A
-// cache with a limit keeps the ones in use. They are attached to the versions, so that a hit
-// needs no lookup.
+// bounded cache keeps the values in use. They are attached to the versions, so that a hit needs no
+// lookup.
 package mvcc

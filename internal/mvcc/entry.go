@@ -25,7 +25,7 @@ func appendEntry(b []byte, key string, v *version) []byte {
 
 var errEntry = errors.New("mvcc: malformed entry")
 
-// stored are the fields of a live version's entry.
+// stored holds the fields of a live version's entry.
 type stored struct {
 	lease, create, count int64
 	size                 uint32

@@ -18,15 +18,15 @@ const (
 	keptBytes  = 32 << 20
 )
 
-// epochs has the latest creations and deletions of keys. With them, the number of keys
-// at a recent revision can be computed without a walk. The value in a View is
-// immutable, while the writer's own one grows.
+// epochs has the latest creations and deletions of keys. With them, the number of keys at a
+// recent revision can be computed without a walk. The value in a View is immutable, while the
+// value in the Update grows.
 type epochs struct {
 	// floor is the lowest revision since which all changes are known.
 	floor  int64
 	kept   int      // the largest number of closed epochs
 	closed []*epoch // oldest first
-	open   []change // in their order
+	open   []change // the changes of the open epoch, in revision order
 	// The size of the keys in the closed and in the open epochs.
 	closedBytes, openBytes int
 }
@@ -40,7 +40,7 @@ type change struct {
 
 // epoch has consecutive changes, sorted by key.
 type epoch struct {
-	first, last int64 // their revisions
+	first, last int64 // the revisions of the oldest and the newest change
 	keys        keys
 	mains       []int64
 	sums        []int32 // sums[i] is the net of the first i changes

@@ -8,8 +8,8 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// SetRecord writes a record that comes from elsewhere: the KeyValue of a version, or the
-// key of a tombstone. It returns an error if the record does not fit its revision.
+// SetRecord writes an imported record: the KeyValue of a version, or the key of a tombstone. It
+// returns an error if the record is malformed or does not match rev.
 func SetRecord(b *store.Batch, rev store.Revision, tombstone bool, record []byte) error {
 	kv, err := decodeKeyValue(record)
 	switch {

@@ -76,14 +76,16 @@ func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 	}
 }
 
-// hashing is an unfinished hash. The versions of its view must not be swept until it is done,
-// so that the counted records do not change. Between its steps it holds nothing of the store.
+// hashing is an unfinished hash. The versions of its view must not be swept until it is done, so
+// that the set of records to hash does not change. Between its steps it keeps no cursor of the
+// store open.
 type hashing struct {
 	view     *View
 	revision int64
-	// A record at or below the compaction counts if it lives at this revision.
+	// A record at or below the compacted revision is hashed only if it is its key's live version at
+	// liveAt.
 	liveAt int64
-	next   store.Revision // the record to go on with
+	next   store.Revision // the first record of the next step
 	sum    hash.Hash32
 	buf    []byte
 }
@@ -93,14 +95,14 @@ func (v *View) newHashing(revision int64) *hashing {
 	h := &hashing{view: v, revision: revision, liveAt: revision, sum: crc32.New(castagnoli)}
 	h.sum.Write([]byte("key"))
 	if !v.anyLive(revision) {
-		// All records that the compaction leaves count in this case.
+		// No key exists at revision, so hash the records that were live at the compacted revision.
 		h.liveAt = min(v.Compacted, revision)
 	}
 	return h
 }
 
 // anyLive reports whether any key exists at revision. It is called when a compaction is
-// published, so it walks the tree only if the counts are not sufficient.
+// published, so it walks the tree only if the epochs do not reach back to revision.
 func (v *View) anyLive(revision int64) bool {
 	if net, ok := v.epochs.since(span{ranged: true, open: true}, revision); ok {
 		return v.tree.len() > net
@@ -146,7 +148,8 @@ func (h *hashing) step(n int) (done bool, err error) {
 	return end.Main > h.revision, nil
 }
 
-// add hashes a record, if it counts.
+// add hashes a record. At or below the compacted revision it skips tombstones, and versions that
+// are not live at h.liveAt.
 func (h *hashing) add(r store.Revision, tombstone bool, record []byte) error {
 	if r.Main <= h.view.Compacted {
 		if tombstone {

@@ -91,8 +91,8 @@ func (k *keys) append(o *keys) {
 	}
 }
 
-// clone copies the keys from the i-th on. The copy has space for most keys, and for
-// room more bytes.
+// clone copies the keys from the i-th on. most is the capacity of the copy in keys, and room
+// its spare capacity in bytes.
 func (k *keys) clone(i, most, room int) keys {
 	begin, n := k.begin(i), len(k.ends)-i
 	c := keys{bytes: make([]byte, 0, len(k.bytes)-int(begin)+room), ends: make([]uint32, n, max(most, n))}

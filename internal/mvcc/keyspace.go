@@ -23,7 +23,7 @@ type Keyspace struct {
 	sweeping atomic.Int64
 	pins     pins
 	hashes   hashes
-	turns    chan struct{} // of loadInTurn
+	turns    chan struct{} // semaphore for lists that read the disk; see takeTurn
 }
 
 // compactedMeta is the name of the store's record of the compacted revision, which has 8 bytes,
@@ -54,7 +54,7 @@ func Load(s *store.Store, revision, cacheBytes int64) (*Update, error) {
 	}
 	u.epochs = epochs{floor: u.revision, kept: keptEpochs}
 	u.inUse -= u.garbage.compact(u.compacted)
-	if u.garbage.due(u.compacted) { // of an interrupted sweep
+	if u.garbage.due(u.compacted) { // an interrupted sweep has left garbage
 		u.garbage.compactions = append(u.garbage.compactions, compaction{revision: u.compacted, before: never})
 	}
 	return u, nil
@@ -75,8 +75,8 @@ func (k *Keyspace) load(v *version) ([]byte, error) {
 	return kv, err
 }
 
-// aloneBelow is the number of records that one goroutine reads. For more than twice as many there
-// are two goroutines.
+// aloneBelow is the least number of records that is worth a goroutine. loadMany uses two
+// goroutines from twice that number on.
 const aloneBelow = 64
 
 // loadMany reads the records of a part of a list. It caches a record only if it is the only one,
@@ -102,7 +102,7 @@ func (k *Keyspace) loadMany(list []found) error {
 	return errors.Join(first, err)
 }
 
-// fewTurns limits the lists that read the disk at the same time on a small machine.
+// fewTurns is how many lists may read the disk at the same time, unless GOMAXPROCS is higher.
 const fewTurns = 4
 
 // loadInTurn is like loadMany, for lists of any length. Only a few lists read the disk at the same
@@ -121,7 +121,7 @@ func (k *Keyspace) loadInTurn(list []found, done <-chan struct{}, turn func(), b
 	return k.readCold(cold, buf)
 }
 
-// takeTurn waits until this list may read the disk, for loadInTurn. The caller must call endTurn,
+// takeTurn waits until this list may read the disk; see loadInTurn. The caller must call endTurn,
 // unless takeTurn has returned an error.
 func (k *Keyspace) takeTurn(done <-chan struct{}, turn func()) error {
 	select {

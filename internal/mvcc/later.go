@@ -13,8 +13,9 @@ type Room struct {
 	Bytes, Visits int64
 }
 
-// NewRoom returns the room for an answer that is read while entries are applied: few keys,
-// and no large value. What does not fit is listed, and read later by another goroutine.
+// NewRoom returns the room for an answer that is read while entries are applied: few keys, and
+// no large value. Records that do not fit go into a Listing, which another goroutine reads
+// later.
 func NewRoom() Room { return Room{maxAppliedBytes, maxAppliedVisits} }
 
 // Bounds of NewRoom.
@@ -23,7 +24,7 @@ const (
 	maxAppliedVisits = 512
 )
 
-// take reports whether a record of n bytes fits, and takes its room.
+// take reports whether a record of n bytes fits, and if so subtracts n bytes and one visit.
 func (r *Room) take(n int64) bool {
 	if r.Bytes < n || r.Visits <= 0 {
 		return false
@@ -88,7 +89,7 @@ func sizeFor(q *etcdserverpb.RangeRequest, key string, v *version) int64 {
 }
 
 // Held returns about how many bytes the list of a request takes in memory while it is read. It
-// is 0 if the keys are requested in their own order.
+// is 0 if the request only counts, or neither sorts nor filters.
 func (v *View) Held(q *etcdserverpb.RangeRequest) int64 {
 	if q.CountOnly || natural(q) && q.SortTarget == etcdserverpb.RangeRequest_KEY {
 		return 0
@@ -190,7 +191,7 @@ func (u *Update) records(list []found, room *Room) (r Records, err error) {
 	return r, nil
 }
 
-// replaced lists versions that the open entry replaces.
+// replaced returns a Listing of versions that the open entry replaces.
 func (u *Update) replaced(list []found) *Listing {
 	l := &Listing{request: &etcdserverpb.RangeRequest{}, revision: u.Revision(), holds: u.revision, list: list, measured: true, Count: int64(len(list))}
 	for _, f := range list {
@@ -200,7 +201,8 @@ func (u *Update) replaced(list []found) *Listing {
 	return l
 }
 
-// attach gives the listings of the entries that were just published the view to read in.
+// attach gives each pending listing a copy of the published view v, set to the listing's
+// revision.
 func (u *Update) attach(v *View) {
 	for _, l := range u.later {
 		own := *v

@@ -24,7 +24,7 @@ type pins struct {
 	mu struct {
 		sync.Mutex
 		at    map[*pin]struct{}
-		heavy int // of them
+		heavy int // the number of heavy pins in at
 	}
 }
 
@@ -97,18 +97,18 @@ type Listing struct {
 	request  *etcdserverpb.RangeRequest
 	revision int64
 	span     span
-	// has the selected keys if the request sorts or filters them; otherwise the tree is walked
-	// a second time
+	// list has the selected keys if the request sorts or filters them. Otherwise walked is set, and
+	// reading the records walks the tree a second time.
 	list   []found
 	walked bool
 
-	// Listings of an Update (see Read): Count may be known before the rest, and before
-	// is View.before. holds is the revision to pin.
+	// counted means that Update.Read has set Count already, and measured that Count, More and Size are
+	// all set. before becomes View.before. holds is the revision to pin.
 	counted, measured bool
 	before            uint32
 	holds             int64
 
-	done <-chan struct{} // of InTurn; nil for none
+	done <-chan struct{} // set by InTurn; may be nil
 	turn func()
 }
 
@@ -148,8 +148,9 @@ func (l *Listing) Pin(heavy bool) error {
 	return l.view.fresh(l.request.Revision)
 }
 
-// InTurn sets how Each of a pinned listing waits for its turns. It stops waiting when done is
-// closed, and calls turn at the beginning of each turn. A record is then valid until fn returns.
+// InTurn sets how a pinned listing waits for its turns to read the disk. It stops waiting when done
+// is closed, and calls turn at the beginning of each turn. If done is not nil, a record from Each
+// is valid only until the callback returns.
 func (l *Listing) InTurn(done <-chan struct{}, turn func()) { l.done, l.turn = done, turn }
 
 // Close removes the pin, if there is one.
@@ -295,7 +296,8 @@ func (l *Listing) each(fn func(record []byte) error) error {
 	return p.flush()
 }
 
-// selected calls fn for the keys of the answer, in its order. Their records are not read, unless the request needs no more than keys.
+// selected calls fn for the keys of the answer, in its order. It reads no records. For a keys-only
+// request it builds them from the index.
 func (l *Listing) selected(fn func(found) error) error {
 	give := func(f found) error {
 		if f.kv == nil && l.request.KeysOnly {
@@ -335,7 +337,7 @@ func (l *Listing) portion(fn func(record []byte) error) *portion {
 	}
 	var buf []byte
 	return &portion{most: firstPortion, full: each(func(list []found) (err error) {
-		if l.done == nil { // the records may be kept
+		if l.done == nil { // fn may keep the records, so buf is not reused
 			buf = nil
 		}
 		buf, err = l.view.keyspace.loadInTurn(list, l.done, l.turn, buf)
@@ -343,8 +345,8 @@ func (l *Listing) portion(fn func(record []byte) error) *portion {
 	})}
 }
 
-// Limits of a portion. Those of pinned lists grow, so that a list uses little memory if its
-// client does not read.
+// Limits of a portion. The portions of a pinned list start at firstPortion bytes and double, so
+// that a list uses little memory if its client does not read.
 const (
 	portionKeys  = 512
 	portionBytes = 256 << 10

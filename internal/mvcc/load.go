@@ -16,10 +16,10 @@ type loaded struct {
 	version *version
 }
 
-// part is what one goroutine has read.
+// part holds the versions that one goroutine has read.
 type part struct {
 	pages   [][]loaded // in the order of their revisions; all but the last are full
-	garbage []loaded   // those that a compaction can remove or that replace another version
+	garbage []loaded   // tombstones, and versions that replace an older one
 }
 
 // partPage is how many versions a page has. A single list would be copied as it grows.

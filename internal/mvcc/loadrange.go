@@ -75,7 +75,7 @@ func (r *keyRange) load(parts []*part, w *writer) {
 
 // place is a version and its key while they are sorted.
 type place struct {
-	word    uint64 // what is compared: a piece of the key, or the revision
+	word    uint64 // the sort key: a piece of the key, or the revision
 	key     string
 	version *version
 }
@@ -87,8 +87,8 @@ const (
 )
 
 // sortPlaces sorts list by key, and the versions of a key by revision. All keys begin with the
-// same depth bytes. Keys lie all over the memory and many have a long common beginning, so eight
-// bytes of each are compared as a number, and the next eight only of keys with equal numbers.
+// same depth bytes. Keys are scattered in memory and often share a long prefix. So eight bytes
+// of each key are compared as a number, and later bytes only to break ties.
 func sortPlaces(list []place, depth int) {
 	if len(list) <= fewPlaces {
 		sortKeys(list, depth)
@@ -117,14 +117,14 @@ func sortPlaces(list []place, depth int) {
 		}
 	case !ended:
 		sortPlaces(list, commonBytes(list, depth+wordBytes))
-	case equal: // one key
+	case equal: // all versions are of the same key
 		for i := range list {
 			list[i].word = uint64(list[i].version.main)
 		}
 		slices.SortFunc(list, func(a, b place) int {
 			return cmp.Or(cmp.Compare(a.word, b.word), compareRevisions(a.version, b.version))
 		})
-	default: // some keys end with zeros
+	default: // the words are equal only because wordAt pads short keys with zeros
 		sortKeys(list, depth)
 	}
 }
@@ -146,8 +146,8 @@ func wordAt(key string, depth int) uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// commonBytes returns how many bytes all keys begin with. The first depth bytes are known to be
-// the same.
+// commonBytes returns the length of the common prefix of all keys. The first depth bytes are
+// known to be the same.
 func commonBytes(list []place, depth int) int {
 	common := list[0].key
 	for _, one := range list[1:] {

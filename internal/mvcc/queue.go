@@ -5,7 +5,7 @@ import "sort"
 // queue is a first-in-first-out list in chunks. Empty chunks are released.
 type queue[T any] struct {
 	chunks [][]T
-	head   int // in chunks[0]
+	head   int // index of the front element in chunks[0]
 }
 
 const chunkLen = 1024
@@ -31,8 +31,8 @@ func (q *queue[T]) last() *T {
 	return &c[len(c)-1]
 }
 
-// lastOf returns the last element for which holds returns true, nil for none. These elements
-// must be the first ones of the queue. It takes logarithmic time.
+// lastOf returns the last element for which holds returns true, nil for none. holds must be
+// true for a prefix of the queue, and false for the rest. It takes logarithmic time.
 func (q *queue[T]) lastOf(holds func(*T) bool) *T {
 	if q.empty() || !holds(q.front()) {
 		return nil

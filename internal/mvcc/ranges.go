@@ -40,7 +40,7 @@ func (r *Ranges) Add(key, end []byte) {
 	}
 }
 
-// merge merges two runs, and joins intervals that meet.
+// merge merges two runs, and joins intervals that overlap or touch.
 func merge(a, b []interval) []interval {
 	all := append(slices.Clone(a), b...)
 	slices.SortFunc(all, func(x, y interval) int {

@@ -23,7 +23,7 @@ func (s *Scratch) take(n int) []byte {
 	return s.buf[s.used-n : s.used-n : s.used]
 }
 
-// Release frees the memory. The records in it become invalid.
+// Release returns the buffer to the pool. The records in it become invalid.
 func (s *Scratch) Release() {
 	if s.buf != nil {
 		scratchBuffers.Put(s.buf)

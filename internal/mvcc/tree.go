@@ -20,12 +20,12 @@ const (
 // and copies others first.
 type node struct {
 	gen  uint64
-	live int // keys below that live at the tree's newest revision
+	live int // the number of keys in the subtree that are live at the tree's revision
 	// keys has the keys of the heads of a leaf. In an inner node they are bounds: no key below
 	// kids[i] is less than the i-th one. The first bound is not used.
 	keys keys
-	// heads has the newest versions. Only the writer changes them, while readers read them. So
-	// all other code uses head.
+	// heads has the newest versions. The writer replaces them concurrently with reads, so readers
+	// must use head, which loads atomically.
 	heads []*version
 	kids  []*node
 }
@@ -37,7 +37,8 @@ func (n *node) slot(i int) *unsafe.Pointer { return (*unsafe.Pointer)(unsafe.Poi
 // head returns the newest version of the i-th key of a leaf.
 func (n *node) head(i int) *version { return (*version)(atomic.LoadPointer(n.slot(i))) }
 
-// setHead is for the writer. Readers of all trees that share the leaf see the change.
+// setHead sets the newest version of the i-th key. Only the writer may call it. Readers of all
+// trees that share the leaf see the change.
 func (n *node) setHead(i int, v *version) { atomic.StorePointer(n.slot(i), unsafe.Pointer(v)) }
 
 // child returns the index of the child for key.
@@ -143,7 +144,8 @@ func (w *writer) set(key string, v *version) {
 }
 
 // own returns n if it belongs to the writer. Otherwise it returns a copy that does, with space
-// for one more child. The copy shares the keys of n: most nodes of a path only get other counts.
+// for one more child. The copy shares the keys of n: in most nodes of a path, the keys do not
+// change.
 func (w *writer) own(n *node) *node {
 	if n.gen == w.gen {
 		return n
@@ -153,15 +155,16 @@ func (w *writer) own(n *node) *node {
 	return c
 }
 
-// part copies the keys and children of n from the i-th on. The new node has space for most
-// children. The caller sets its live count.
+// part copies the keys and children of n from the i-th on. most is the capacity of the new node.
+// The caller sets its live count.
 func (w *writer) part(n *node, i, most int) *node {
 	c := &node{gen: w.gen, keys: n.keys.clone(i, most, 0)}
 	c.copyChildren(n, i, most)
 	return c
 }
 
-// copyChildren gives n the children of another node from the i-th on, with space for most.
+// copyChildren gives n the children of another node from the i-th on, in a new slice of capacity
+// most.
 func (n *node) copyChildren(from *node, i, most int) {
 	if from.leaf() {
 		n.heads = append(make([]*version, 0, most), from.heads[i:]...)
@@ -241,8 +244,9 @@ func (n *node) full() bool {
 	return n.keys.len() > fanout || (n.keys.len() >= 4 && n.keys.size() > fatNode)
 }
 
-// split leaves the left part of n in place and returns the right one. Each has a half. If keys
-// arrive in order, the right part has only the last child, so that the left parts stay full.
+// split leaves the left part of n in place and returns the right one. Each has a half. If atEnd
+// is set, as when keys arrive in order, the right part has only the last child, so that the left
+// parts stay full.
 func (w *writer) split(n *node, atEnd bool) *node {
 	m := n.keys.len() / 2
 	if atEnd {
@@ -293,7 +297,7 @@ func (w *writer) removeFrom(n *node, key string) {
 		first := left.keys.len()
 		left.keys.append(&kid.keys)
 		if !left.leaf() {
-			left.keys.remove(first) // a first bound may be too low for one in the middle
+			left.keys.remove(first) // kid's first bound was unused and may be too low; use the parent's
 			left.keys.insert(first, n.keys.at(i))
 		}
 		left.live += kid.live

@@ -49,17 +49,17 @@ type Update struct {
 	compacted int64
 	saved     int64    // the compacted revision in the store
 	changes   []Change // since the last Publish, in order
-	published []Change // by the last Publish
+	published []Change // the changes of the last Publish
 	moves     []Move   // since the last Moves
 	garbage   garbage
 	epochs    epochs
-	entry     []byte // for Save
+	entry     []byte // scratch buffer of Save
 	inUse     int64  // bytes of the records that no compaction has made garbage
 	swept     Swept
-	later     []*Listing // of the entries since the last Publish
+	later     []*Listing // listings that get their view at the next Publish
 }
 
-// Save writes the changes since the last Save to b. The caller must commit b before Publish.
+// Save writes the changes since the last Publish to b. The caller must commit b before Publish.
 func (u *Update) Save(b *store.Batch) {
 	for i := range u.changes {
 		c := &u.changes[i]
@@ -97,7 +97,7 @@ func (u *Update) End() int64 {
 	return u.revision
 }
 
-// mostSpareChanges is the largest list of changes that is kept for the next ones.
+// mostSpareChanges is the largest capacity at which a slice of changes or moves is reused.
 const mostSpareChanges = 1 << 14
 
 // Changes returns the changes of the last Publish, in order. The slice is valid until the next
@@ -193,7 +193,7 @@ func (u *Update) Put(key, val []byte, lease int64) {
 	u.sub++
 }
 
-// hang adds v, which is not visible yet, to the chain of old.
+// hang links v, which is not visible yet, in front of old, and records the resulting garbage.
 func (u *Update) hang(key string, v, old *version) {
 	v.older.Store(old)
 	u.garbage.push(key, v, old)

@@ -20,7 +20,7 @@ type version struct {
 	size   uint32 // bytes of the encoded KeyValue; 0 for a tombstone
 }
 
-// leased is a version with a lease, which few have.
+// leased is a version with a lease. The type is separate because few versions have one.
 type leased struct {
 	version
 	lease int64
@@ -47,7 +47,7 @@ func (v *version) lease() int64 {
 	if v.sub&leasedBit == 0 {
 		return 0
 	}
-	return (*leased)(unsafe.Pointer(v)).lease // newVersion made it as one
+	return (*leased)(unsafe.Pointer(v)).lease // newVersion allocated v as the first field of a leased
 }
 
 // at returns the newest version at or below revision main in the chain of v, or nil if the key

@@ -100,7 +100,7 @@ func (v *View) RangeCached(r *etcdserverpb.RangeRequest, s *Scratch) (Result, bo
 }
 
 // small reports whether a request for a range can be answered within the limits for inline work. A
-// limit in the request counts only if the keys are returned in their own order.
+// limit in the request counts only if the request has no sort order and no filter.
 func (v *View) small(r *etcdserverpb.RangeRequest) bool {
 	rev := v.Revision
 	if r.Revision > 0 {
@@ -108,7 +108,7 @@ func (v *View) small(r *etcdserverpb.RangeRequest) bool {
 	}
 	s := newSpan(r.Key, r.RangeEnd)
 	if rev != v.Revision {
-		return false // its count is a walk
+		return false // counting at an older revision may need a walk of the tree
 	}
 	if r.CountOnly {
 		return true
@@ -147,8 +147,8 @@ const (
 	maxInlineVisits = 64
 )
 
-// natural reports whether a request returns keys in key order without a filter, so that its
-// limit also limits the walk.
+// natural reports whether a request has no sort order and no filter, so that its limit also limits
+// the walk.
 func natural(r *etcdserverpb.RangeRequest) bool {
 	return r.SortOrder == etcdserverpb.RangeRequest_NONE && !filtered(r)
 }
@@ -217,8 +217,8 @@ type found struct {
 	kv      []byte // once loaded
 }
 
-// loader returns the encoded KeyValue of a version. It returns nil if the record is out of its
-// reach, for example on the disk.
+// loader returns the encoded KeyValue of a version. It returns nil if it may not read the record,
+// for example because that would wait for the disk.
 type loader func(*version) ([]byte, error)
 
 // read is like Range, with a loader. It returns false if the loader has not found a record.
@@ -296,8 +296,8 @@ func (v *View) readOne(r *etcdserverpb.RangeRequest, rev int64, load loader) (Re
 	return Result{KVs: [][]byte{list[0].kv}, Count: 1}, true, nil
 }
 
-// collect returns the live keys of span at rev, in key order. There are at most most of them; 0
-// means all.
+// collect returns the live keys of span at rev, in key order. most limits their number; 0 means no
+// limit.
 func (v *View) collect(s span, rev int64, most int) []found {
 	if !s.ranged {
 		if ver := v.at(v.tree.get(s.lo), rev); ver != nil {
@@ -437,7 +437,7 @@ type span struct {
 	open   bool // no upper end
 }
 
-// has reports whether key is in a span with an end.
+// has reports whether key is in the span, which must be ranged.
 func (s *span) has(key string) bool { return key >= s.lo && (s.open || key < s.hi) }
 
 // newSpan returns the span of key and range_end. Its strings alias the slices, so it is valid as
@@ -452,5 +452,5 @@ func newSpan(key, end []byte) span {
 	return span{lo: view(key), hi: view(end), ranged: true}
 }
 
-// view returns b as a string, for a search that ends before b changes.
+// view returns b as a string without a copy. b must not change while the string is in use.
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -55,7 +55,8 @@ func (l *Log) Drop(records []Dropped) {
 	}
 }
 
-// drop counts a record as garbage, now or when it is in a segment.
+// drop counts a record as garbage. If the record is not in a segment yet, it is queued for
+// dropLate.
 func (l *Log) drop(d Dropped) {
 	if p := l.mu.now.find(d.Revision); p != nil {
 		p.live.Add(-recordBytes - int64(d.Bytes))

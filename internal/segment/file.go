@@ -15,17 +15,17 @@ type file struct {
 	fs     vfs.FS
 	path   string
 	number uint64
-	from   int64 // the main revision of the first record
+	from   int64 // the lower bound of the records' main revisions
 	index  int64 // the offset of the index that Open has found; 0 if there was none
 
 	reads vfs.File
 	sets  atomic.Int64 // the number of sets with the file
 	live  atomic.Int64 // bytes of the records that are still needed
-	gone  atomic.Bool  // replaced: to be deleted after the last set
+	gone  atomic.Bool  // the file was replaced, and is deleted once no set has it
 	waste *waste
 }
 
-// close closes the file.
+// close closes the file, and queues it for deletion if it was replaced.
 func (f *file) close() error {
 	if f.gone.Load() {
 		f.waste.add(f.path)
@@ -67,12 +67,12 @@ type part struct {
 	last    Revision
 }
 
-// covers reports whether the record of a revision can only be in this part.
+// covers reports whether r is in the part's range of revisions.
 func (p *part) covers(r Revision) bool {
 	return r.Main >= p.from && (p.to == 0 || r.Main < p.to) && r.Compare(p.last) <= 0
 }
 
-// block returns the limits of the block that has a revision, if the part has it.
+// block returns the offsets of the block that would contain r, or 0, 0 if r precedes the first block.
 func (p *part) block(r Revision) (begin, end int64) {
 	if r.Main < p.from {
 		return 0, 0
@@ -118,7 +118,7 @@ type set struct {
 
 func newSet(parts []part) *set {
 	s := &set{parts: parts}
-	s.users.Store(1) // the log
+	s.users.Store(1) // the log's own reference
 	for i := range parts {
 		parts[i].sets.Add(1)
 	}

@@ -26,19 +26,19 @@ const (
 
 	tombstoneBit = 1 << 31
 
-	// blockBytes is the least distance of two entries of an index.
+	// blockBytes is the minimum distance in bytes between two indexed records.
 	blockBytes = 4 << 10
 
 	maxValue  = tombstoneBit - 1
 	maxOffset = math.MaxUint32
 )
 
-// Span is the greatest distance of the main revisions in a segment.
+// Span is the greatest difference between two main revisions in a segment.
 const Span = math.MaxUint32
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// entry leads to the first record of a block.
+// entry is an index entry. It points to the first record of a block.
 type entry struct{ main, sub, offset uint32 }
 
 func appendHeader(b []byte, from, to int64) []byte {
@@ -83,7 +83,8 @@ func appendRecordHeader(b []byte, from int64, r *Record) []byte {
 
 var errCut = errors.New("a record is not whole")
 
-// parseRecord reads the record at the beginning of b, without its checksum. The value aliases b. size is the length of the record.
+// parseRecord reads the record at the beginning of b, without verifying its checksum. The value aliases b. size is the length of
+// the record.
 func parseRecord(b []byte, from int64) (r Record, size int, err error) {
 	if len(b) < recordBytes {
 		return r, 0, errCut
@@ -104,7 +105,7 @@ func intact(b []byte) bool { return binary.LittleEndian.Uint32(b) == crc32.Check
 
 // footer is the end of a sealed segment.
 type footer struct {
-	index   int64 // its offset, and the end of the records
+	index   int64 // the end of the records; the index begins there, unless a crash left bytes in between
 	entries []entry
 	last    Revision // the last record
 }

@@ -12,16 +12,16 @@ import (
 
 // Bounds of segments.
 const (
-	DefaultBytes = 64 << 20 // of a full segment, while there are few
+	DefaultBytes = 64 << 20 // size of a full segment while the log is small
 	defaultFiles = 256
-	mostBytes    = 1 << 30 // of a full segment
+	mostBytes    = 1 << 30 // limit up to which that size grows with the log
 )
 
 // Options are the settings of a Log.
 type Options struct {
 	FS       vfs.FS
-	Dir      string // which exists; other files in it are left alone
-	Bytes    int64  // of a full segment; DefaultBytes when 0. Segments of large logs are larger
+	Dir      string // must exist; other files in it are left alone
+	Bytes    int64  // size of a full segment; DefaultBytes when 0. Segments of large logs are larger
 	Files    int    // the approximate number of segments; 256 when 0
 	ReadOnly bool
 
@@ -36,9 +36,9 @@ type Log struct {
 
 	mu struct {
 		sync.RWMutex
-		now      *set      // nil after Close
+		now      *set      // the current segments; empty after Close
 		tail     []Record  // appended and not in a file yet; never changed in place
-		late     []Dropped // of the tail, or perhaps of the segment that Adopt writes
+		late     []Dropped // dropped records that are in the tail, or may be in the segment that Adopt is writing
 		adopting bool
 	}
 	pending atomic.Int64 // bytes of the tail
@@ -48,9 +48,9 @@ type Log struct {
 	writing struct {
 		sync.Mutex
 		active *writer // nil: the next flush begins a segment
-		file   *file   // of active
-		number uint64  // of the newest segment
-		err    error   // of the first write that failed
+		file   *file   // the read side of active
+		number uint64  // the highest segment number so far
+		err    error   // the first write error, or errClosed
 	}
 	waste     waste
 	rewriting sync.Mutex // held while segments are replaced, and while a copy needs all of them
@@ -92,7 +92,7 @@ func (l *Log) Flushed() uint64 { return l.total.flushed.Load() }
 // Pending returns the bytes of the records that are not in a file yet.
 func (l *Log) Pending() int64 { return l.pending.Load() }
 
-// Bytes returns the bytes of the segments on disk.
+// Bytes returns the size of the segments on disk, without their indexes and footers.
 func (l *Log) Bytes() (n int64) {
 	s := l.hold()
 	defer s.drop()
@@ -206,7 +206,7 @@ func segmentName(number uint64) string { return fmt.Sprintf("%016d%s", number, S
 
 func (l *Log) path(name string) string { return l.o.FS.PathJoin(l.o.Dir, name) }
 
-// begin makes a segment. It gets its name when its header is durable.
+// begin makes a segment. The file is renamed to its final name when its header is durable.
 func (l *Log) begin(from int64) error {
 	w := &l.writing
 	number := w.number + 1
@@ -226,7 +226,7 @@ func (l *Log) begin(from int64) error {
 	return nil
 }
 
-// finish gives a segment its name, durably, and opens it.
+// finish renames a segment to its final name, durably, and opens it.
 func (l *Log) finish(unfinished, path string, number uint64, from int64) (*file, error) {
 	if err := l.o.FS.Rename(unfinished, path); err != nil {
 		return nil, err

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The ends of the names of segments.
+// File name suffixes of segments.
 const (
 	Suffix           = ".seg"
 	unfinishedSuffix = ".new"
@@ -128,7 +128,7 @@ func (o *opener) arrange() error {
 		if needed.Compare(p.last) > 0 {
 			return p.damaged(fmt.Errorf("it ends at the record %v, and %v is missing", p.last, needed))
 		}
-		p.last = needed // a crash may have left more
+		p.last = needed // hides later records that a crash may have left
 		// The sync of the newest index may have failed. Then the index may name records that a crash has torn.
 		if (p.index == 0 || next == math.MaxInt64) && !o.log.o.ReadOnly {
 			if err := p.seal(); err != nil {
@@ -206,13 +206,13 @@ const scanBytes = 1 << 20
 // scans has buffers of scanBytes. A copy of the log is verified with one scan of each segment.
 var scans = sync.Pool{New: func() any { return new(make([]byte, 0, scanBytes)) }}
 
-// scan reads records up to the first that is not whole, and makes the index. ended is the reason, nil at the end of the file. rest, if set, is called before
-// each read.
+// scan reads records up to the offset size, or to the first invalid record, and builds the index. ended is the defect of that record, or
+// nil. rest, if set, is called before each read.
 func (p *part) scan(size int64, rest func()) (ended, err error) {
 	p.entries, p.end = nil, headerBytes
 	kept := scans.Get().(*[]byte)
 	defer scans.Put(kept)
-	buf, begin := (*kept)[:0], int64(headerBytes) // buf has what lies from begin on
+	buf, begin := (*kept)[:0], int64(headerBytes) // begin is the file offset of buf[0]
 	for p.end < size {
 		rec, n, err := parseRecord(buf[p.end-begin:], p.from)
 		if err != nil { // buf does not have the whole record
@@ -264,7 +264,7 @@ func (p *part) seal() error {
 	}
 	end := footer{index: p.end, entries: p.entries, last: Revision{max(p.last.Main, p.from), p.last.Sub}}
 	if at+int64(entryBytes*len(p.entries)) > maxOffset {
-		return f.Close() // it is read again at the next start
+		return f.Close() // the index does not fit, so the next start scans the records again
 	}
 	_, err = f.WriteAt(end.append(nil, p.from), at)
 	if err == nil {
@@ -285,7 +285,7 @@ func Verify(fs vfs.FS, path string, rest func()) error {
 		return p.damaged(errors.New("it has no index"))
 	}
 	ended, err := p.scan(end, rest)
-	// The bytes after the last record were left by a crash.
+	// Invalid bytes after the footer's last record are not damage: a crash has left them.
 	if err == nil && ended != nil && (len(p.entries) == 0 || p.last.Compare(last) < 0) {
 		err = p.damaged(ended)
 	}

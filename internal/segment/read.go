@@ -21,8 +21,8 @@ type Reader struct {
 	set  *set
 	tail []Record
 
-	part  *part // that buf comes from
-	begin int64 // where buf begins in it
+	part  *part // the part that buf was read from
+	begin int64 // the file offset of buf[0]
 	buf   []byte
 	ahead int64
 }
@@ -39,7 +39,7 @@ func (l *Log) NewReader() *Reader {
 	return r
 }
 
-// Close lets go of the files. The values that the reader has returned are no longer valid.
+// Close releases the files. The values that the reader has returned are no longer valid.
 func (r *Reader) Close() error {
 	err := r.set.drop()
 	buf := r.buf[:0]

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// fileShare gives each avoided file a value: it counts as much as garbage of 1/fileShare of a full segment. So small files are merged even if they
-// have no garbage.
+// fileShare sets the gain of having one file fewer: the same as freeing 1/fileShare of a full segment. So small files are merged even if
+// they have no garbage.
 const fileShare = 64
 
 // window has neighbouring segments that one segment can replace.
@@ -23,8 +23,8 @@ type window struct {
 // records. Most segments lose more records while they wait, so they cost less later.
 const patience = 4
 
-// sparsest returns the segments whose replacement saves most. A replacement saves more than it writes, and writes at most room bytes. If
-// there is none that is worth it, ok is false, and garbage takes at most as much space as the records.
+// sparsest returns the window of segments that saves most if it is replaced. A replacement saves more than it writes, and writes at most
+// room bytes. If there is none that is worth it, ok is false, and garbage takes at most as much space as the records.
 func sparsest(parts []part, full, room int64) (best window, ok bool) {
 	var live, garbage int64
 	for i := range parts {
@@ -169,8 +169,8 @@ func (l *Log) sealed() (*Reader, []part, error) {
 	return r, parts, nil
 }
 
-// Adopt writes a segment with records from another place. fill adds them, in their order, and returns the revision before which they end.
-// The segment is durable when Adopt returns.
+// Adopt writes a segment with records from outside the log. fill adds them, in their order, and returns the exclusive upper bound of their
+// main revisions. The segment is durable when Adopt returns.
 func (l *Log) Adopt(from int64, fill func(add func(*Record) error) (to int64, err error)) error {
 	l.adopting(true)
 	defer l.adopting(false)
@@ -238,7 +238,7 @@ func (l *Log) replace(old []part, from int64, fill func(add func(*Record) error)
 }
 
 // install publishes the segments without the old ones and with the new one, which may be nil. As in Open, the new one also replaces
-// segments that begin within it: a crash may have left them of an earlier Adopt.
+// segments that begin within it: they may remain from an Adopt before a crash.
 func (l *Log) install(old []part, p *part) {
 	l.writing.Lock()
 	defer l.writing.Unlock()

@@ -11,7 +11,8 @@ import (
 const (
 	// writeBytes is how many bytes a write has, unless a value is larger.
 	writeBytes = 256 << 10
-	// startBytes is the number of bytes after which the disk begins to write. A sync of many bytes at once would delay the syncs of the log.
+	// startBytes is the number of bytes after which writeback is started. A sync of many bytes at once
+	// would delay the syncs of the raft log.
 	startBytes = 1 << 20
 )
 
@@ -20,7 +21,7 @@ type writer struct {
 	file vfs.File
 	from int64
 	buf  []byte // not written yet
-	at   int64  // the offset behind buf
+	at   int64  // the file offset of the end of buf
 	done int64  // the disk has begun to write the bytes before this offset
 	footer
 }
@@ -73,7 +74,8 @@ func (w *writer) add(r *Record) error {
 	return w.start(w.at)
 }
 
-// start makes the disk begin to write the bytes before an offset, if they are many. It does not wait.
+// start starts writeback of the bytes before offset, once startBytes have accumulated. It does not
+// wait.
 func (w *writer) start(offset int64) error {
 	if offset-w.done < startBytes {
 		return nil
@@ -104,7 +106,7 @@ func (w *writer) sync() error {
 	return w.file.SyncData()
 }
 
-// bound notes the revision before which the segment ends.
+// bound rewrites the header with to, the exclusive upper bound of the segment's main revisions.
 func (w *writer) bound(to int64) error {
 	if err := w.flush(); err != nil {
 		return err

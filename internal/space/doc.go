@@ -2,10 +2,10 @@
 // disk is full. The storage engine and the log cannot continue after a write on a full disk has
 // failed.
 //
-// A Plan has the limits for a file system of a given size, and the sizes of files that are
-// written ahead. A Watch compares the limits with the free space at each Look. It also keeps a
-// reserve: a file that is deleted if very little space is left, so that compactions and an
-// orderly stop have room.
+// A Plan has the limits for a file system of a given size, and the sizes of memtables, log
+// segments and the reserve. A Watch compares the limits with the free space at each Look. It
+// also keeps a reserve: a file that is deleted if very little space is left, so that
+// compactions and an orderly stop have room.
 //
 // Between two calls of Look the Watch counts the admitted bytes, so that no burst can fill the
 // disk. The package has no clock and no goroutine. The owner calls Look and KeepReserve

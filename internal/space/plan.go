@@ -1,9 +1,8 @@
 package space
 
-// Plan has the limits for a file system of a given size. All figures are bytes. They are
-// fractions of the total size, so that small disks are usable, up to the largest useful values.
-// From 1 GiB on they are constant, except for Low and Fine, which depend on the size of the
-// store.
+// Plan has the limits for a file system of a given size. All figures are bytes. They are capped
+// fractions of the total size, so that small disks are usable. From 1 GiB on they are constant,
+// except for Low and Fine, which depend on the size of the store.
 type Plan struct {
 	// MemTable is the size of a memtable of the store. Up to memTables of them may be full and
 	// unflushed when writes stop.

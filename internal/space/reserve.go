@@ -12,8 +12,8 @@ import (
 // ReserveFile is the name of the reserve in the data directory.
 const ReserveFile = "reserve"
 
-// reserveStep is how much of the reserve is written at a time. The whole file takes seconds, so
-// that no other work has to wait for it.
+// reserveStep is how much of the reserve is written at a time. This spreads the writes over
+// seconds, so that they do not delay other work.
 const reserveStep = 4 * mib
 
 // reserve is a file that only occupies space. Its directory entry is not synced: after a crash,
@@ -24,7 +24,7 @@ type reserve struct {
 	size int64 // of the file; 0 if it does not exist
 }
 
-// find uses an existing file of an earlier run.
+// find sets size from the file on disk, which an earlier run may have left.
 func (r *reserve) find() error {
 	info, err := r.fs.Stat(r.path)
 	r.size = 0

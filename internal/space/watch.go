@@ -27,8 +27,8 @@ const amplification = 3
 // retryLooks is the pause after a failure to write the reserve, in calls of Look.
 const retryLooks = 240
 
-// Watch reports whether there is disk space for writes. Its owner calls Look and KeepReserve;
-// any goroutine may call the other methods.
+// Watch reports whether there is disk space for writes. Its owner calls Look, KeepReserve and
+// RoomToRewrite; any goroutine may call the other methods.
 type Watch struct {
 	o       Options
 	logger  *zap.Logger
@@ -88,7 +88,8 @@ func (w *Watch) AdmitFiles(bytes int64) bool {
 func (w *Watch) Low() bool { return w.low.Load() }
 
 // RoomToRewrite reports whether the last Look has found space for a complete copy of the store,
-// in addition to the memtables. Only the owner may call it.
+// in addition to the memtables. It is always false for a store larger than mostCompaction. Only
+// the owner may call it.
 func (w *Watch) RoomToRewrite(stored int64) bool {
 	return stored <= mostCompaction && w.data.free >= stored+w.data.plan.Critical
 }
@@ -161,8 +162,9 @@ func Usage(disk vfs.FS, path string) (vfs.DiskUsage, error) {
 	}
 }
 
-// decide decides by the directory with the least space. Writes are refused below Low, and then
-// until all directories have Fine. Directories that could not be measured count as fine.
+// decide sets whether writes are accepted. They are refused once a directory has less than Low
+// free, and until all directories have at least Fine. Directories that could not be measured
+// count as fine.
 func (w *Watch) decide(rooms []room) {
 	low := w.low.Load()
 	burst := low && !w.told

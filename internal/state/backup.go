@@ -16,8 +16,8 @@ type Backup struct {
 	copy *datadir.Copy
 }
 
-// Backup makes a verified copy of the store and prepares the file. An error names a
-// damaged file of the store.
+// Backup makes a verified copy of the store and prepares the file. If a file of the store is
+// damaged, the error names it.
 func (s *State) Backup() (*Backup, error) {
 	c, err := s.Data.Copy()
 	for errors.Is(err, store.ErrReplaced) { // a snapshot of the leader has replaced the store

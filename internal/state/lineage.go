@@ -11,7 +11,7 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// ErrForked is returned by Install for a snapshot without all entries that this member has
+// ErrForked is returned by Install for a snapshot that lacks entries that this member has
 // applied. The snapshot is not installed.
 var ErrForked = errors.New("the snapshot lacks what this member has committed: a member was restored from an old copy of its data")
 
@@ -23,7 +23,7 @@ const comparedRecords = 16
 type past struct {
 	store *store.Store
 	keys  *mvcc.View
-	read  int // records so far
+	read  int // the number of records read so far
 }
 
 // descends returns ErrForked if the keys of next cannot result from those of old by further
@@ -41,8 +41,8 @@ func descends(next, old *past) error {
 		if err != nil || found || r.Revision().Main > old.keys.Compacted {
 			return same, err
 		}
-		// Compactions keep records that are needed, and this one is still needed at a later
-		// revision.
+		// old may lack the record because of a compaction, but not if it is still the newest version
+		// of its key in next.
 		needed, err := next.needs(r, record)
 		return !needed, err
 	})

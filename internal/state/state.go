@@ -19,7 +19,7 @@ import (
 type Options struct {
 	// Data has the settings of the data directory.
 	Data datadir.Options
-	// CacheBytes is the room for values in memory.
+	// CacheBytes is the size of the value cache.
 	CacheBytes int64
 	// Machine has the settings of the machine.
 	Machine machine.Options
@@ -34,8 +34,7 @@ type Options struct {
 	OnLogins func([]machine.Login)
 	// Watch has the settings of the hub. The State sets its View.
 	Watch watch.Options
-	// Failed, if set, is called with errors that have no effect yet: files that could not be
-	// deleted.
+	// Failed, if set, is called with errors that are not fatal: files that could not be deleted.
 	Failed func(error)
 	// AroundDefragment, if set, runs each defragmentation: it calls defragment once and
 	// returns its error.

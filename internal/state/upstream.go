@@ -42,7 +42,7 @@ type databaseReader struct {
 	written chan error
 }
 
-// Close waits for the goroutine.
+// Close closes the pipe and waits for the writing goroutine.
 func (d *databaseReader) Close() error { return errors.Join(d.PipeReader.Close(), <-d.written) }
 
 // ReceiveDatabase does the same as Receive for a snapshot from a member that runs upstream's
@@ -60,8 +60,8 @@ func (s *State) ReceiveDatabase(m *raftpb.SnapshotMetadata, r io.Reader) error {
 		if a.Index != m.GetIndex() {
 			return fmt.Errorf("the database ends at entry %d, and its message says %d", a.Index, m.GetIndex())
 		}
-		// The term in the database is that of its last entry. The term in the message is the one
-		// that counts.
+		// The term in the database is that of its last entry. The term in the message takes
+		// precedence.
 		a.Term, a.ConfState = m.GetTerm(), m.GetConfState()
 		b := to.NewBatch()
 		b.SetApplied(a)

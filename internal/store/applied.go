@@ -58,7 +58,8 @@ func parseApplied(b []byte) (Applied, error) {
 	return a, nil
 }
 
-// Applied returns the state of the newest Commit. ok is false in a store to which nothing was applied.
+// Applied returns the last Applied that was committed, durable or not. ok is false in a store to
+// which nothing was applied.
 func (s *Store) Applied() (a Applied, ok bool, err error) { return s.appliedFrom(false) }
 
 // DurableApplied returns the Applied that would survive a crash now. It may lag behind a flush

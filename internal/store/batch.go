@@ -16,16 +16,16 @@ type Batch struct {
 	batch   *pebble.Batch
 	records []segment.Record
 	dropped []segment.Dropped
-	bytes   int    // of the records' values
-	scratch []byte // for values
+	bytes   int    // total size of the values in records
+	scratch []byte // encoding buffer of SetApplied
 	err     error
 }
 
 // NewBatch returns an empty batch.
 func (s *Store) NewBatch() *Batch { return &Batch{store: s, batch: s.db.NewBatch()} }
 
-// SetRecord writes a record, and its entry, from which a start builds the index. value is an encoded KeyValue, which must not change any
-// more. Records are written in the order of their revisions, each revision once.
+// SetRecord writes a record, and its entry, from which the index is built at startup. value is an encoded KeyValue, which must not change
+// any more. Records are written in the order of their revisions, each revision once.
 func (b *Batch) SetRecord(r Revision, tombstone bool, value, entry []byte) {
 	var key [recordKeyBytes + 1]byte
 	b.fail(b.batch.Set(appendEntryKey(key[:0], r, tombstone), entry, nil))
@@ -37,8 +37,8 @@ func (b *Batch) SetRecord(r Revision, tombstone bool, value, entry []byte) {
 	b.bytes += len(value)
 }
 
-// DeleteRecord deletes a record and its entry. tombstone must be the one of SetRecord, and bytes the length of the value. Record may still
-// find the record until its space is given back.
+// DeleteRecord deletes a record and its entry. tombstone must be as passed to SetRecord, and bytes the length of the value. Record may
+// still find the record until its space is given back.
 func (b *Batch) DeleteRecord(r Revision, tombstone bool, bytes int) {
 	var key [recordKeyBytes + 1]byte
 	if b.store.inEngine.Load() {

@@ -32,7 +32,7 @@ func (s *Store) defragment(ctx context.Context, partBytes int64, room func(bytes
 		return fmt.Errorf("store: defragment: %w", err)
 	}
 	ctx, stop := context.WithCancel(ctx)
-	defer stop() // ends a compaction for which await does not wait any more
+	defer stop() // cancels a compaction that is still running after await has returned
 	start := []byte{0}
 	for _, p := range partsOf(levels, partBytes) {
 		if room != nil {

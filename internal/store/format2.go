@@ -8,7 +8,8 @@ import (
 // copyBatch is about how many bytes a batch of a copy has.
 const copyBatch = 4 << 20
 
-// CopyToFormat2 writes the content of the store into a new store of format 2 in dir, where members of the first released version read it.
+// CopyToFormat2 writes the content of the store into a new store of format 2 in dir. Members of the
+// first released version can read that format.
 func (s *Store) CopyToFormat2(dir string) error {
 	o := s.opts
 	o.Dir, o.InEngine, o.ReadOnly, o.MustExist = dir, true, false, false

@@ -10,8 +10,8 @@ import (
 // Space is a part of the store with keys of its own.
 type Space byte
 
-// The spaces. The first byte of each key is its space. All spaces are below entryPrefix, so
-// they do not move with the records.
+// The spaces. The first byte of each key is its space. All spaces are below entryPrefix, so their
+// keys never share a table with entries or records.
 const (
 	SpaceAlarm  Space = 'A'
 	SpaceAuth   Space = 'a'

@@ -20,7 +20,7 @@ const (
 	manifestBlock  = 32 << 10
 	manifestHeader = 7
 	manifestTypes  = 4
-	manifestFirst  = 2 // up to this type a chunk begins a record
+	manifestFirst  = 2 // chunk types up to this one begin a record
 	mostManifest   = 1 << 30
 )
 
@@ -31,7 +31,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (s *Store) checkManifest() error {
 	desc, err := pebble.Peek(s.opts.Dir, s.opts.FS)
 	if err != nil || !desc.Exists {
-		return nil // the engine has a better error
+		return nil // pebble.Open creates the store or reports a better error
 	}
 	file, err := s.opts.FS.Open(desc.ManifestFilename)
 	if err != nil {
@@ -80,7 +80,6 @@ func manifestChunk(b []byte, at int) int {
 	return padding + n
 }
 
-// Torn returns the path of the manifest if its end was cut or damaged when the store was
-// opened; otherwise "". After a crash that is harmless, because the log has the changes of the
-// last record.
+// Torn returns the path of the manifest if its end was cut or damaged when the store was opened; otherwise "". After a crash that is
+// harmless, because the raft log has the changes of the last record.
 func (s *Store) Torn() string { return s.torn }

@@ -24,15 +24,15 @@ type Options struct {
 	Logger Logger // nil: the engine is silent
 
 	MemTableBytes uint64 // 16 MiB when 0
-	CacheBytes    int64  // of the engine's blocks; 32 MiB when 0. Package mvcc caches values
+	CacheBytes    int64  // size of the engine's block cache; 32 MiB when 0. Package mvcc caches values
 	MaxOpenFiles  int    // tables that stay open; the engine's default when 0
-	SegmentBytes  int64  // of records in one file; segment.DefaultBytes when 0
+	SegmentBytes  int64  // size of a full segment; segment.DefaultBytes when 0
 
 	// InEngine keeps records in the engine, as the first released version does. It is for copies that members of that version read.
 	InEngine bool
 
-	// Pace, if set, is called when records are about to be rewritten in the background. The store then calls rest again and again, and rest
-	// may wait so that requests go on.
+	// Pace, if set, is called when records are about to be rewritten in the background. The rewrite then calls rest regularly, and rest may
+	// sleep to leave time for requests.
 	Pace func() (rest func())
 
 	// OnFatal is called once, when the engine has failed and this member has to stop. Either a background write has failed, for example
@@ -51,9 +51,8 @@ type Options struct {
 	// it.
 	AroundCommit func(commit func() error) error
 
-	// BeforeRetry, if set, is called when a compaction has read damage. The engine retries
-	// without a pause until the store is closed, so BeforeRetry should wait for some
-	// milliseconds. It is called under the engine's lock and must not call the store.
+	// BeforeRetry, if set, is called when a compaction has read a damaged file. The engine retries without a pause until the store is closed,
+	// so BeforeRetry should wait for some milliseconds. It is called under the engine's lock and must not call the store.
 	BeforeRetry func()
 
 	// ReadOnly opens an existing store that is not written, such as a checkpoint.
@@ -75,7 +74,8 @@ const (
 	// more for a slow disk.
 	memTableStop = 4
 
-	// l0Stop is at how many overlapping tables of level 0 the engine stalls writes. Records do not overlap; only the spaces do.
+	// l0Stop is the number of overlapping tables in level 0 at which the engine stalls writes. Tables of entries do not overlap; only those of
+	// the spaces do.
 	l0Stop = 24
 
 	// engineFormat pins the format of the engine's files, so that an upgrade of the library does not change them by itself.
@@ -98,12 +98,12 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// engineOptions returns the options of the engine, with their reasons.
+// engineOptions returns the options of the engine.
 func (s *Store) engineOptions() *pebble.Options {
 	o := &pebble.Options{
 		FS:                          recordsFirst{s.opts.FS, s},
 		Logger:                      engineLogger{s},
-		DisableWAL:                  true, // the raft log is the log
+		DisableWAL:                  true, // the raft log is the write-ahead log
 		FormatMajorVersion:          engineFormat,
 		MemTableSize:                s.opts.MemTableBytes,
 		MemTableStopWritesThreshold: memTableStop,
@@ -125,8 +125,8 @@ func (s *Store) engineOptions() *pebble.Options {
 		},
 	}
 	o.MaxOpenFiles = s.opts.MaxOpenFiles
-	// Compactions move the tables of a flush to lower levels as they are. Large tables keep their number small: a store of 8 GB has about a
-	// thousand.
+	// Compactions move the tables of a flush to lower levels as they are. Large tables keep their number small: about a thousand for 8 GB of
+	// tables.
 	for i := range o.TargetFileSizes {
 		o.TargetFileSizes[i] = min(int64(8<<20)<<i, 64<<20)
 	}
@@ -174,8 +174,8 @@ func (s *Store) backgroundError(err error) {
 	}
 }
 
-// corrupted ends the store after a read that met damage. The engine calls it within the read, at times with its locks held: it must
-// not block.
+// corrupted marks the store as dead after a read has found damage. The engine calls it within the read, at times with its locks held: it
+// must not block.
 func (s *Store) corrupted(info pebble.DataCorruptionInfo) {
 	s.damage(fmt.Errorf("%s is damaged: %w", info.Path, info.Details))
 }
@@ -187,7 +187,7 @@ func (s *Store) damage(err error) {
 	s.die(err, true)
 }
 
-// compactionEnded ends the store after a compaction that failed.
+// compactionEnded marks the store as dead after a compaction that failed.
 func (s *Store) compactionEnded(info pebble.CompactionInfo) {
 	switch {
 	case info.Err == nil, errors.Is(info.Err, pebble.ErrCancelledCompaction):
@@ -201,8 +201,8 @@ func (s *Store) compactionEnded(info pebble.CompactionInfo) {
 	}
 }
 
-// fatal ends the store, and blocks the goroutine of the engine that failed to write. It must not return, because the engine would then exit
-// the process, or repeat a failed flush a hundred thousand times a second.
+// fatal marks the store as dead, and blocks the goroutine of the engine that failed to write. It must not return, because the engine would
+// then exit the process, or repeat a failed flush a hundred thousand times a second.
 func (s *Store) fatal(err error) {
 	if !s.stuck.Swap(true) {
 		close(s.failed)

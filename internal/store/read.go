@@ -20,7 +20,7 @@ type reader struct {
 	enter  func() error // if it returns nil, leave must be called
 	leave  func()
 	alive  func() error
-	damage func(error) // ends the store
+	damage func(error) // marks the store as dead because a file is damaged
 	stuck  atomic.Bool // the engine has failed to write, and may hold its locks for ever
 
 	records  *segment.Log
@@ -40,7 +40,7 @@ func (r *reader) Record(rev Revision, buf []byte) (value []byte, tombstone bool,
 	return value, tombstone, err
 }
 
-// RecordAtOnce appends a record to buf. It returns nil if the read would wait for a disk.
+// RecordAtOnce appends a record to buf. It returns nil if the read would wait for a disk, or fails for any reason.
 func (r *reader) RecordAtOnce(rev Revision, buf []byte) []byte {
 	if r.enter() != nil {
 		return nil
@@ -115,8 +115,8 @@ func (r *reader) get(key, buf []byte) (value []byte, ok bool, err error) {
 	return value, true, closer.Close()
 }
 
-// cause returns the reason for a failed read. If the store has ended, that is the reason for its end, which names a damaged file. Damage in a segment
-// ends the store.
+// cause returns the reason for a failed read. If the store is dead, it returns the store's fatal error, which names any damaged file.
+// Damage in a segment marks the store as dead.
 func (r *reader) cause(err error) error {
 	var damage *segment.DamageError
 	if errors.As(err, &damage) {
@@ -128,8 +128,8 @@ func (r *reader) cause(err error) error {
 	return err
 }
 
-// Cursor walks over keys in ascending order: for c.Next() { ... }; c.Close(). It sees the state of the moment in which it was made,
-// holds on to it on disk and in memory until Close, and belongs to one goroutine.
+// Cursor walks over keys in ascending order: for c.Next() { ... }; c.Close(). It reads a snapshot taken at its creation, pins that
+// snapshot's files and memory until Close, and belongs to one goroutine.
 type Cursor struct {
 	iter    *pebble.Iterator
 	old     *pebble.Iterator // over records of format 2; nil if there are none
@@ -225,12 +225,12 @@ type Records struct {
 	values *segment.Reader // nil for entries
 }
 
-// Records returns a cursor over the records from ≤ revision < to in the order of their revisions. A to of zero is the end.
+// Records returns a cursor over the records from ≤ revision < to in the order of their revisions. If to is zero, there is no upper bound.
 func (r *reader) Records(from, to Revision) *Records {
 	if err := r.enter(); err != nil {
 		return &Records{Cursor: Cursor{err: err}}
 	}
-	defer r.leave() // when the cursor holds the engine open, or nothing is open
+	defer r.leave() // by then the cursor holds its own reference to the engine, or has failed
 	old, err := r.oldRecords()
 	for {
 		// Entries and segments are opened one after the other. If a segment was replaced in between, a record of the entries may be gone, so both are
@@ -264,7 +264,7 @@ func (r *reader) oldRecords() (*pebble.Iterator, error) {
 	return r.source.NewIter(&pebble.IterOptions{LowerBound: []byte{recordPrefix}, UpperBound: []byte{recordEnd}})
 }
 
-// Value returns the value here, valid until the next call of a method. It is read from disk only when asked for.
+// Value returns the value at the cursor, valid until the next call of a method. It is read from disk only when asked for.
 func (c *Records) Value() ([]byte, error) {
 	if c.values == nil {
 		return c.Cursor.Value()
@@ -314,10 +314,10 @@ func (c *Records) nextKey() bool {
 	return c.err == nil
 }
 
-// Revision returns the revision of the record here.
+// Revision returns the revision of the record at the cursor.
 func (c *Records) Revision() Revision { return c.revision }
 
-// Tombstone reports whether the record here is one.
+// Tombstone reports whether the record at the cursor is a tombstone.
 func (c *Records) Tombstone() bool { return c.tombstone }
 
 // LastRecord returns the newest revision with a record. ok is false if there is none.
@@ -325,7 +325,7 @@ func (r *reader) LastRecord() (rev Revision, ok bool, err error) {
 	return r.lastEntry([]byte{entryPrefix + 1})
 }
 
-// lastEntry returns the newest revision whose entry lies before a key.
+// lastEntry returns the newest revision with an entry that sorts below the key before.
 func (r *reader) lastEntry(before []byte) (rev Revision, ok bool, err error) {
 	c := r.cursor([]byte{entryPrefix}, before, false)
 	if c.err == nil && c.iter.Last() {
@@ -343,7 +343,7 @@ func (r *reader) Space(s Space, from []byte) *SpaceCursor {
 	return &SpaceCursor{r.cursor(appendSpaceKey(nil, s, from), []byte{byte(s) + 1}, false)}
 }
 
-// Key returns the key here, without its space, valid until Next.
+// Key returns the key at the cursor, without its space, valid until Next.
 func (c *SpaceCursor) Key() []byte { return c.iter.Key()[1:] }
 
 // meta returns a cursor over one meta record, of the durable state or of the newest.

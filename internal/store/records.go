@@ -38,7 +38,7 @@ func (f recordsFirst) OpenDir(name string) (vfs.File, error) {
 	return directory{dir, f.store}, nil
 }
 
-// directory is a directory that the engine syncs. A failed sync ends the store, because the engine would panic.
+// directory is a directory that the engine syncs. A failed sync marks the store as dead, because the engine would panic.
 type directory struct {
 	vfs.File
 	store *Store
@@ -85,7 +85,7 @@ func (s *Store) openRecords() error {
 	s.inEngine.Store(old || s.opts.InEngine)
 	err = s.records.Open(func(before int64) (Revision, bool, error) {
 		newest, ok, err := s.lastEntry(appendEntryKey(nil, Revision{Main: before}, false))
-		if ok && old && newest.Compare(first) >= 0 && newest.Compare(last) <= 0 { // the segments need not have it
+		if ok && old && newest.Compare(first) >= 0 && newest.Compare(last) <= 0 { // the record is still in the engine (format 2)
 			return s.lastEntry(appendEntryKey(nil, first, false))
 		}
 		return newest, ok, err

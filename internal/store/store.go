@@ -14,7 +14,7 @@ import (
 	"etcd.alt/internal/segment"
 )
 
-// ErrDead is returned (wrapped, with the reason) by every call after the engine has failed for good.
+// ErrDead is returned (wrapped, with the reason) by every call after the engine has failed permanently, or the store was closed or retired.
 var ErrDead = errors.New("store: the engine has failed")
 
 // ErrNewerFormat is returned (wrapped) by Open for a store that a later version of this program has written.
@@ -33,12 +33,12 @@ type Store struct {
 
 	dirty     atomic.Bool  // something was committed since the last flush was started
 	unsampled atomic.Int64 // bytes committed since the memtables were last measured
-	tight     atomic.Bool  // the result: writes may stall soon
+	tight     atomic.Bool  // the last sample found that writes may stall soon
 	stalled   atomic.Bool
-	asked     atomic.Bool           // committed has started a flush
+	asked     atomic.Bool           // Store.committed has started a flush
 	needed    atomic.Uint64         // how many records the running flush needs on disk
-	flushes   atomic.Uint64         // that have ended
-	flushErr  atomic.Pointer[error] // of the last flush
+	flushes   atomic.Uint64         // the number of flushes that have ended
+	flushErr  atomic.Pointer[error] // the result of the last flush
 
 	death struct {
 		sync.Once
@@ -47,7 +47,7 @@ type Store struct {
 	}
 	failed  chan struct{} // closed when stuck is set
 	torn    string        // the manifest, if its end was damaged at Open
-	damaged atomic.Bool   // the reason is damage that was read: the engine still closes
+	damaged atomic.Bool   // the store died from reading a damaged file, so the engine can still be closed
 }
 
 // Open opens the store in o.Dir, or creates it. It checks the version of the format. The caller
@@ -244,18 +244,17 @@ func (s *Store) Flush() error {
 // Dir returns the directory of the store.
 func (s *Store) Dir() string { return s.opts.Dir }
 
-// Flushes returns how many flushes have ended. When it has changed, DurableApplied may have.
+// Flushes returns how many flushes have ended. If the number has changed, the result of DurableApplied may have changed too.
 func (s *Store) Flushes() uint64 { return s.flushes.Load() }
 
-// Checkpoint creates a store in dir, which must not exist, with all batches committed so far.
-// It uses hard links if the file system supports them. The store is durable when it returns.
-// Its Applied has the last entry; open it ReadOnly.
+// Checkpoint creates a store in dir, which must not exist, with all batches committed so far. It uses hard links if the file system
+// supports them. The store is durable when it returns. To find its last entry, open it with ReadOnly and call Applied.
 func (s *Store) Checkpoint(dir string) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
 	defer s.users.leave()
-	defer s.tidying.wake() // each copy ends a segment, and small ones are merged
+	defer s.tidying.wake() // each checkpoint seals a segment, and the tidier merges small ones
 	return s.records.Link(dir, func() error {
 		if err := s.Flush(); err != nil {
 			return err
@@ -296,7 +295,7 @@ func (s *Store) DiskBytes() (uint64, error) {
 // Work has the bytes of tables that the engine has written since Open.
 type Work struct{ Flushed, Compacted, Moved uint64 }
 
-// Work returns the present values.
+// Work returns the engine's write counters, or zeros if the store is dead.
 func (s *Store) Work() (w Work) {
 	var m *pebble.Metrics
 	if s.await(func() { m = s.db.Metrics() }) != nil {
@@ -310,8 +309,8 @@ func (s *Store) Work() (w Work) {
 	return w
 }
 
-// Close flushes and closes the store. All cursors and snapshots must be closed before. If the engine has failed to write, Close closes nothing,
-// because the engine may hold its locks for ever.
+// Close flushes and closes the store. All cursors must be closed before. If the engine has failed to write, Close closes nothing, because
+// the engine may hold its locks for ever.
 func (s *Store) Close() error {
 	if err := s.alive(); err != nil {
 		if s.damaged.CompareAndSwap(true, false) {
@@ -338,7 +337,7 @@ func (s *Store) Close() error {
 // errStuck is returned by abandon if the engine never returns.
 var errStuck = fmt.Errorf("%w to write, and cannot be closed", ErrDead)
 
-// abandon closes a store that has ended, without a flush. It waits for running calls and open cursors, unless the engine fails to write.
+// abandon closes a dead store, without a flush. It waits for running calls and open cursors, unless the engine fails to write.
 func (s *Store) abandon() error {
 	closed := make(chan error, 1)
 	go func() {
@@ -353,7 +352,7 @@ func (s *Store) abandon() error {
 	}
 }
 
-// closeFiles closes the engine and the segments. sealed says that the newest segment is complete.
+// closeFiles closes the engine and the segments. If sealed is set, it seals the newest segment.
 func (s *Store) closeFiles(sealed bool) error {
 	s.tidying.stop()
 	return errors.Join(s.db.Close(), s.records.Close(sealed))
@@ -370,8 +369,8 @@ func (s *Store) enter() error {
 	return nil
 }
 
-// await makes a call of the engine that may have to write, or to wait for a flush. If that fails, the call never returns, and await returns the
-// reason why the store has ended.
+// await makes a call of the engine that may have to write, or to wait for a flush. If that fails, the call never returns, and await returns
+// the store's fatal error.
 func (s *Store) await(call func()) error {
 	returned := make(chan error, 1)
 	go func() {
@@ -400,8 +399,7 @@ func (s *Store) alive() error {
 	}
 }
 
-// die makes every later call fail with the first reason. tell means that the owner must be
-// informed.
+// die makes every later call fail with the first reason. If tell is set, it calls Options.OnFatal.
 func (s *Store) die(reason error, tell bool) {
 	s.death.Do(func() {
 		s.death.err = fmt.Errorf("%w: %w", ErrDead, reason)

@@ -10,8 +10,8 @@ import (
 // ErrReplaced is returned by a store that a snapshot has replaced. Retry on the current store.
 var ErrReplaced = errors.New("store: replaced by another")
 
-// users counts the calls and cursors that use the engine, so that it is closed
-// under none of them.
+// users counts the calls and cursors that use the engine, so that it is not closed while any of
+// them is active.
 type users struct {
 	n    atomic.Int64  // far below zero after shut
 	idle chan struct{} // closed after shut, when all callers have left

@@ -17,8 +17,8 @@ import (
 // tableSuffix ends the names of the engine's tables.
 const tableSuffix = ".sst"
 
-// Verify reads every table in dir, which must not change meanwhile, and checks the checksums of all blocks. The error names the damaged
-// file. rest, if set, is called before each read, and may wait there so that requests go on.
+// Verify reads every table and segment in dir, which must not change meanwhile, and checks the checksums of all blocks. The error names
+// the damaged file. rest, if set, is called before each read, and may sleep to leave time for requests.
 func Verify(fs vfs.FS, dir string, rest func()) error {
 	names, err := fs.List(dir)
 	if err != nil {

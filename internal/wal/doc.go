@@ -4,15 +4,16 @@
 //
 // A Log is a directory of segments, numbered without gaps. Only the last one, the active
 // segment, is written. A segment begins with a header. The header has the IDs of the cluster
-// and of the member, the Position and the end of the segment before, and the HardState in
-// force. Batches follow, one for each Append: entries, then a HardState, then an Installing
-// record. One write writes a batch, and checksums cover it. docs/format/wal.md shows the bytes.
+// and of the member, the last Position and the end offset of the previous segment, and the
+// current HardState. Batches follow, one for each Append: entries, then a HardState, then an
+// Installing record. Each batch is a single write, and checksums cover it. docs/format/wal.md
+// shows the bytes.
 //
 // # Invariants
 //
-//   - Open finds everything that a Sync has covered, or refuses with file and
-//     offset. Bytes that were not synced may be lost from the end backwards, never
-//     from the middle.
+//   - Open finds everything that a Sync has covered, or fails with an error that names file and
+//     offset. Bytes that were not synced may be lost from the end backwards, never from the
+//     middle.
 //   - Every batch has the offset up to which the segment was durable when it was
 //     written. So Open can tell a torn tail, which it cuts, from damage, which it
 //     refuses: a later batch proves that an earlier one had been on disk.
@@ -22,10 +23,10 @@
 //     Commit ≥ the last index of the deleted one.
 //   - Commit is never above the last entry. Entries at or below Commit are never
 //     overwritten.
-//   - An error of a sync, or of the write of a batch, ends the Log. The contents of
-//     the disk are then unknown. A second sync that succeeds proves nothing, because
-//     the page cache may have dropped the data. For the same reason Open writes bytes
-//     again, and syncs them, if no successful sync of them is known.
+//   - An error of a sync, or of the write of a batch, makes every later call fail. The contents
+//     of the disk are then unknown. A second sync that succeeds proves nothing, because the
+//     page cache may have dropped the data. For the same reason Open writes bytes again, and
+//     syncs them, if no successful sync of them is known.
 //
 // # Callers
 //

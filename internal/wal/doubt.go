@@ -41,8 +41,8 @@ func (d *doubt) settle(f vfs.File) error {
 	return f.Sync()
 }
 
-// settle makes the recovered log durable, from its oldest segment on, and the names of the
-// segments. Later batches record all of it as durable.
+// settle makes the recovered segments durable, oldest first, and then syncs the directory.
+// Later batches record all of it as durable.
 func (l *Log) settle(scans []*scan) error {
 	l.durable = l.now
 	if l.opts.NoSync {

@@ -41,7 +41,7 @@ type segmentHeader struct {
 	prev                Position  // the last entry before this segment
 	hard                hardState // in force when the segment was made
 	beforeEnd           int64     // where the segment before ends; 0 for an origin
-	beforeSum           uint32    // header sum of its last batch, or its own sum if it has none; 0 for an origin
+	beforeSum           uint32    // checksum of that segment's last batch header, else of its segment header; 0 for an origin
 	salt                uint64    // keeps bytes chosen by a client from looking like a batch
 }
 
@@ -66,8 +66,9 @@ func (h *segmentHeader) encode(b []byte) uint32 {
 	return sum
 }
 
-// decodeSegmentHeader reads what encode wrote. Magic, version and their checksum (the first 16 bytes) keep their place in every
-// later version, so that a newer log can be refused by name.
+// decodeSegmentHeader reads what encode wrote. Magic, version and their checksum (the first 16
+// bytes) keep their place in every later version, so that a newer log is reported as a
+// NewerFormatError and not as damage.
 func decodeSegmentHeader(file string, b []byte) (h segmentHeader, sum uint32, err error) {
 	corrupt := func(reason string) error { return &CorruptError{File: file, Reason: reason} }
 	le := binary.LittleEndian

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Options has the place and the owner of a log, and its settings.
+// Options has the directory and the identity of a log, and its settings.
 type Options struct {
 	FS  vfs.FS // the disk; vfs.Default when nil
 	Dir string // the directory of the segments; nothing else may live there
@@ -50,8 +50,8 @@ type Options struct {
 const (
 	defaultSegmentBytes = 64 << 20
 
-	// fillStep is the unit in which a segment is filled with zeros. If it was not prepared, only
-	// the sync after each step has to write the size of the file.
+	// fillStep is the unit in which a segment is filled with zeros. In a segment that was not
+	// prepared, only the first sync after each step has to update the file size.
 	fillStep = 1 << 20
 
 	// keepBuffer is the largest encoding buffer that is kept between two calls of Append.
@@ -80,24 +80,24 @@ type Log struct {
 	seed     uint32        // checksum of that header
 	sum      uint32        // header sum of the last batch, else seed: what the next batch chains to
 	seq      uint64        // number of the last batch in the active segment
-	end      int64         // of the last batch in the active segment
+	end      int64         // end offset of the last batch in the active segment
 	synced   int64         // the active segment is durable up to here
 	filled   int64         // the active segment holds zeros from end to here
 
 	last    Position // the last entry
 	floor   uint64   // the entry before the origin: the log never had entries up to it
 	now     standing
-	durable standing // at the last sync
+	durable standing // the value of now at the last sync
 	written uint64   // bytes of batches since the log was opened
 
 	buf      []byte       // the batch being encoded, reused
-	writeBuf func() error // writeHere, made once
+	writeBuf func() error // the method value l.writeHere, allocated once
 	failed   error        // the first error that left the disk in an unknown state
 
 	spare spare
 }
 
-// standing is the part of the state that records replace.
+// standing is the state that the latest HardState and Installing records have set.
 type standing struct {
 	hard       hardState
 	installing bool // there is an Installing record
@@ -106,11 +106,11 @@ type standing struct {
 // segment is a file of the log.
 type segment struct {
 	id   uint64
-	prev Position // of its header
-	size int64    // of header and batches; for the active segment, Log.end counts instead
+	prev Position // the last entry before the segment, from its header
+	size int64    // bytes of header and batches; for the active segment, use Log.end
 }
 
-// Batch is the data of one Append, in the order of the fields.
+// Batch is the data of one Append. The fields are written in this order.
 type Batch struct {
 	Entries    []*raftpb.Entry   // consecutive; one at index i discards all ≥ i that the log holds
 	HardState  *raftpb.HardState // nil: unchanged
@@ -381,7 +381,7 @@ func (l *Log) syncActive() error {
 // it.
 func (l *Log) Written() uint64 { return l.written }
 
-// Size returns the bytes of all headers and batches, without the zeros ahead.
+// Size returns the bytes of all headers and batches, without the preallocated zeros.
 func (l *Log) Size() int64 {
 	size := l.end
 	for _, s := range l.segments[:len(l.segments)-1] {

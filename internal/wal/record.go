@@ -31,7 +31,8 @@ func (h hardState) message() *raftpb.HardState {
 	return &raftpb.HardState{Term: &h.term, Vote: &h.vote, Commit: &h.commit}
 }
 
-// The kinds of a record: kind (1 byte), length of the body (4 bytes), body.
+// The kinds and sizes of records. A record is: kind (1 byte), length of the body (4 bytes),
+// body.
 const (
 	recordEntry      = 1
 	recordHardState  = 2
@@ -130,7 +131,7 @@ func nextRecord(b []byte) (r record, rest []byte, err error) {
 	return r, rest, err
 }
 
-// entryRecord is an entry whose data is still in the buffer of the file.
+// entryRecord is a decoded entry. Its data aliases the read buffer.
 type entryRecord struct {
 	Position
 	kind raftpb.EntryType

@@ -25,7 +25,7 @@ type Recovered struct {
 type TornTail struct {
 	File   string
 	Offset int64 // of the first byte erased
-	Bytes  int64 // from Offset to the last byte that was not zero
+	Bytes  int64 // from Offset to the end of the last 8-byte word that was not zero
 }
 
 // Open recovers the log in o.Dir. Everything that it returns is durable: Open writes bytes
@@ -60,7 +60,7 @@ func Open(o Options) (*Log, *Recovered, error) {
 // written.
 type recovery struct {
 	log        *Log
-	readOnly   bool // no file is changed, and the log is of any member
+	readOnly   bool // no file is changed, and the log may belong to any member
 	prev       Position
 	entries    []*raftpb.Entry
 	installing *Installing
@@ -333,9 +333,9 @@ func (r *recovery) entry(e *entryRecord) error {
 	case pos.Index <= l.opts.SkipTo:
 		r.prev, r.entries = pos, nil
 	case pos.Index <= r.prev.Index:
-		// The first remaining segment overwrites entries of a released one. All entries up to
-		// r.prev were released with it, and so was this one. It becomes the entry before the
-		// first, whose term is known.
+		// The first remaining segment overwrites entries of a released one. All entries up to r.prev
+		// were released with it, and so was this one. It becomes the entry before the first, because
+		// its term is known.
 		r.prev, r.entries = pos, nil
 	default:
 		r.entries = append(r.entries[:pos.Index-r.prev.Index-1], e.message())

@@ -89,9 +89,9 @@ func (l *Log) sync(f vfs.File) error {
 
 func (l *Log) path(id uint64) string { return l.opts.FS.PathJoin(l.opts.Dir, segmentName(id)) }
 
-// Prepare makes the next segment ahead: a file of SegmentBytes zeros, synced, under a temporary
-// name. It takes as long as writing that many bytes, and may run on another goroutine at the
-// same time as any other call. It does nothing if a segment is ready or being made.
+// Prepare preallocates the next segment: a file of SegmentBytes zeros, synced, under a temporary
+// name. It takes as long as writing that many bytes, and may run on another goroutine at the same
+// time as any other call. It does nothing if a segment is ready or being made.
 //
 // After an error, such as a full disk, the log works without a prepared segment, and Prepare
 // may be called again. ErrLittleSpace means that Prepare did not try.
@@ -221,8 +221,8 @@ func makeSpare(o Options, seq uint64) (*spareFile, error) {
 }
 
 // fill writes the zeros and syncs them, so that later syncs of data do not change metadata. It
-// syncs after each fillStep, because a sync of the active segment waits behind all bytes that the
-// disk has been given.
+// syncs after each fillStep, because a sync of the active segment has to wait for all writes that
+// are queued on the disk.
 func (s *spareFile) fill(o Options) error {
 	for s.filled < o.SegmentBytes {
 		end := min(s.filled+fillStep, o.SegmentBytes)
