@@ -32,8 +32,8 @@ func NewLimit(connections int, refused Refused) *Limit {
 	return &Limit{max: int64(connections), Refused: refused}
 }
 
-// Listener returns l with connections that count. A connection above the limit is closed at
-// once.
+// Listener wraps l so that its connections count against the limit. A connection above the limit
+// is closed at once.
 func (m *Limit) Listener(l net.Listener) net.Listener { return &limited{l, m} }
 
 type limited struct {
@@ -58,7 +58,7 @@ func (l *limited) Accept() (net.Conn, error) {
 	}
 }
 
-// counted is a connection that counts until it is closed.
+// counted is a connection that counts against the limit until it is closed.
 type counted struct {
 	net.Conn
 	limit *Limit

@@ -23,8 +23,8 @@ type secure struct {
 	wg     sync.WaitGroup
 }
 
-// Secure returns a listener of TLS connections after their handshakes. Handshakes run in
-// parallel, each for at most timeout. Failed ones are reported to refused. Close ends the
+// Secure returns a TLS listener that yields connections only after their handshakes. Handshakes
+// run in parallel, each for at most timeout. Failed ones are reported to refused. Close ends the
 // running handshakes and waits for them.
 func Secure(l net.Listener, config *tls.Config, timeout time.Duration, refused Refused) net.Listener {
 	s := &secure{Listener: l, config: config, timeout: timeout, refused: refused, ready: make(chan net.Conn), failed: make(chan error, 1)}

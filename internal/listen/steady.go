@@ -14,7 +14,7 @@ import (
 
 const minPause, maxPause = 5 * time.Millisecond, time.Second
 
-// steady is a listener whose Accept fails only when it is closed.
+// steady is a listener that retries Accept until it is closed.
 type steady struct {
 	net.Listener
 	logger *zap.Logger

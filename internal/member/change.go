@@ -49,9 +49,9 @@ func newChange(kind raftpb.ConfChangeType, context change) (*raftpb.ConfChange, 
 	return &raftpb.ConfChange{Type: kind.Enum(), NodeId: proto.Uint64(context.ID), Context: b}, nil
 }
 
-// Change decides the configuration change in the data of an entry. It returns the next view and the
-// change for raft. If the change is refused, its node id is 0 and err has the reason. maxLearners
-// bounds the learners of a cluster and must be the same on every member.
+// Change decodes and validates the configuration change in the data of an entry. It returns the
+// next view and the change for raft. If the change is refused, its node id is 0 and err has the
+// reason. maxLearners bounds the learners of a cluster and must be the same on every member.
 func (v *View) Change(data []byte, maxLearners int) (next *View, c *raftpb.ConfChange, err error) {
 	c = &raftpb.ConfChange{}
 	if err := proto.Unmarshal(data, c); err != nil {

@@ -22,7 +22,7 @@ func ID(peerURLs []string, salt string) uint64 {
 // LaterSalt returns the salt of a member that is added at a time, in seconds since 1970.
 func LaterSalt(unix int64) string { return strconv.FormatInt(unix, 10) }
 
-// ClusterID returns the id of a cluster whose first members have these ids.
+// ClusterID returns the id of a cluster from the ids of its initial members.
 func ClusterID(ids []uint64) uint64 {
 	ids = slices.Clone(ids)
 	slices.SortFunc(ids, func(a, b uint64) int { return cmp.Compare(a, b) })
@@ -35,7 +35,8 @@ func ClusterID(ids []uint64) uint64 {
 }
 
 // NewID returns the id of a member that is added at a time, in seconds since 1970. Ids are never
-// used again. If a member with the same URLs was removed in the same second, the next second counts.
+// used again. If a member with the same URLs was removed in the same second, the next second is
+// used as the salt.
 func (v *View) NewID(peerURLs []string, unix int64) uint64 {
 	for {
 		id := ID(peerURLs, LaterSalt(unix))

@@ -111,8 +111,8 @@ func relayed(t raftpb.MessageType) bool {
 	return t == raftpb.MsgProp || t == raftpb.MsgReadIndex
 }
 
-// checkTerm checks that exactly the relayed messages have no term. Raft takes any other message
-// without a term for one of its own, and cannot forward one with a term.
+// checkTerm checks that relayed messages have no term and that all others have one. Raft treats a
+// message without a term as local, and cannot forward one with a term.
 func checkTerm(m *raftpb.Message) error {
 	if has, may := m.GetTerm() != 0, !relayed(m.GetType()); has != may {
 		return fmt.Errorf("has the term %d", m.GetTerm())
@@ -120,7 +120,8 @@ func checkTerm(m *raftpb.Message) error {
 	return nil
 }
 
-// checkContext checks a context of which the leader reads eight bytes when it comes back.
+// checkContext checks that a context is empty or has at least eight bytes. The leader reads eight
+// bytes from the context that is echoed to it.
 func checkContext(context []byte) error {
 	if n := len(context); n != 0 && n < 8 {
 		return fmt.Errorf("has a context of %d bytes, neither none nor 8", n)
@@ -167,8 +168,8 @@ func checkEntries(entries []*raftpb.Entry) error {
 	return nil
 }
 
-// checkProposed refuses joint configurations. No member proposes them, and every member that applies
-// one ends.
+// checkProposed refuses joint configurations. No member proposes them, and applying one would
+// stop every member.
 func checkProposed(entries []*raftpb.Entry) error {
 	if slices.ContainsFunc(entries, func(e *raftpb.Entry) bool { return e.GetType() == raftpb.EntryConfChangeV2 }) {
 		return errors.New("proposes a joint configuration")

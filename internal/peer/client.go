@@ -18,11 +18,10 @@ import (
 
 // ClientConfig has the settings of a Client.
 type ClientConfig struct {
-	// TLS returns the settings for the next dial of an https URL, which owns them.
-	// Nil means the system's certificate authorities. A ServerName in it holds for
-	// all members.
+	// TLS returns the settings for the next dial of an https URL; the dialer may modify them. Nil
+	// means the system's certificate authorities. A ServerName in it holds for all members.
 	TLS         func() *tls.Config
-	DialTimeout time.Duration // to connect; 2 s when 0
+	DialTimeout time.Duration // timeout for connecting; 2 s when 0
 	// LocalAddr is the address from which members are dialed. The zero value leaves the
 	// choice to the system.
 	LocalAddr netip.Addr
@@ -30,9 +29,9 @@ type ClientConfig struct {
 	ClusterID uint64
 }
 
-// Client asks members for the pages of Management. The members may run upstream's etcd. Each
-// call goes to one URL and lasts no longer than its context. Any number of goroutines may use
-// a Client. An answer from another cluster fails with errs.ClusterIDMismatch.
+// Client calls the Management endpoints of other members. The members may run upstream's etcd.
+// Each call goes to one URL and lasts no longer than its context. Any number of goroutines may
+// use a Client. An answer from another cluster fails with errs.ClusterIDMismatch.
 type Client struct {
 	http    *http.Client
 	cluster uint64
@@ -49,13 +48,13 @@ func NewClient(cfg ClientConfig) *Client {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// maxAnswer bounds the answers of all pages except those about leases.
+// maxAnswer bounds the answers of all endpoints except the lease endpoints.
 const maxAnswer = 4 << 20
 
 // answer is the answer to a request.
 type answer struct {
 	status  int
-	cluster uint64 // 0 when it is not named
+	cluster uint64 // 0 if the response has no cluster ID header
 	body    []byte
 }
 
@@ -168,7 +167,7 @@ func (c *Client) ask(ctx context.Context, method, url, path string, h http.Heade
 	return c.askBounded(ctx, method, url, path, h, body, maxAnswer)
 }
 
-// askBounded does the same as ask for answers of up to most bytes.
+// askBounded does the same as ask with most as the size limit of the answer.
 func (c *Client) askBounded(ctx context.Context, method, url, path string, h http.Header, body []byte, most int64) (*answer, error) {
 	var content io.Reader
 	if body != nil {

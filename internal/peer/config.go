@@ -15,8 +15,8 @@ import (
 	"etcd.alt/api/version"
 )
 
-// Config has the settings of a Transport. Its functions are called concurrently, also from
-// within Send. They must not block and must not call the Transport. After Close has returned,
+// Config has the settings of a Transport. Its functions are called concurrently, also from within
+// Send. Except where noted, they must not block or call the Transport. After Close has returned,
 // only a late Send still calls them.
 type Config struct {
 	ID        uint64   // this member
@@ -24,11 +24,11 @@ type Config struct {
 	PeerURLs  []string // where others reach this member
 
 	Version string // the release in the headers; version.Server when empty
-	// TLS returns the settings for the next dial of an https URL, which owns them. If it is
-	// nil, the system's certificate authorities are trusted. A ServerName holds for all
+	// TLS returns the settings for the next dial of an https URL; the dialer may modify them. If
+	// it is nil, the system's certificate authorities are trusted. A ServerName holds for all
 	// members.
 	TLS         func() *tls.Config
-	DialTimeout time.Duration // to connect; 2 s when 0
+	DialTimeout time.Duration // timeout for connecting; 2 s when 0
 	// LocalAddr is the address from which members are dialed. The zero value leaves the
 	// choice to the system.
 	LocalAddr netip.Addr
@@ -37,7 +37,9 @@ type Config struct {
 	MaxMessage int64
 	Logger     *zap.Logger // nil for none
 
-	// Deliver takes a message and owns it. After an error the message is dropped.
+	// Deliver takes a message and owns it. After an error the message is dropped. Deliver runs on
+	// the goroutine that read the message. It may call Send, and may block for a write to the
+	// log.
 	Deliver func(m *raftpb.Message) error
 	// Unreachable is called when messages for a member were dropped.
 	Unreachable func(id uint64)
@@ -46,18 +48,19 @@ type Config struct {
 	SnapshotSent func(id uint64, ok bool)
 	// Removed reports whether id belongs to a removed member.
 	Removed func(id uint64) bool
-	// Gone is called when the member by answers that this one was removed. It may be called
-	// many times.
+	// Gone is called when another member answers that this one was removed; by is its ID. It may
+	// be called many times.
 	Gone func(by uint64)
 
-	// OpenSnapshot opens the state that goes with a MsgSnap, in the format that the receiver reads. members
-	// is sent as the data of the message; only members of upstream's etcd need it. OpenSnapshot is called on
-	// a goroutine of its own, and may take long. The reader is closed once, and not during a Read. Close
-	// waits for a Read, so every Read must end.
+	// OpenSnapshot opens the state that goes with a MsgSnap, in the format that the receiver
+	// reads. members is sent as the data of the message; only members of upstream's etcd need it.
+	// OpenSnapshot is called on a goroutine of its own, and may take long. The reader is closed
+	// once, and not during a Read. Transport.Close waits for a running Read, so every Read must
+	// end.
 	OpenSnapshot func(m *raftpb.Message, format SnapshotFormat) (members []byte, state io.ReadCloser, err error)
-	// ReceiveSnapshot reads all of body, which came with the MsgSnap m from a member of upstream's or
-	// of this program, and makes it durable. Then m is delivered. An error of body means that the
-	// sender did not finish. ReceiveSnapshot may take long.
+	// ReceiveSnapshot reads all of body, which came with the MsgSnap m, and makes it durable. Then
+	// m is delivered. upstream is true if the sender runs upstream's etcd. An error of body means
+	// that the sender did not finish. ReceiveSnapshot may take long.
 	ReceiveSnapshot func(m *raftpb.Message, body io.Reader, upstream bool) error
 }
 
@@ -121,7 +124,7 @@ type timing struct {
 	probe      time.Duration // between two probes
 	post       time.Duration // bounds a message over the pipeline, and a probe
 	bulk       time.Duration // bounds a read and a write of a snapshot
-	farewell   time.Duration // for the last messages to a removed member
+	farewell   time.Duration // time allowed for the last messages to a removed member
 }
 
 var usual = timing{

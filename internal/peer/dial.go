@@ -14,13 +14,13 @@ import (
 // dialer makes HTTP clients. They speak HTTP/1.1, follow no redirects and use no
 // proxy.
 type dialer struct {
-	tls     func() *tls.Config // for the next dial; may be nil
-	timeout time.Duration      // to connect, and once more for TLS
-	local   netip.Addr         // the near end of connections; the system's choice if invalid
+	tls     func() *tls.Config // returns the settings for the next dial; may be nil
+	timeout time.Duration      // applies to connecting, and again to the TLS handshake
+	local   netip.Addr         // the source address of connections; the system's choice if invalid
 }
 
-// client returns a client. Its connections end when one read or write takes too long. 0 is no
-// limit.
+// client returns a client. Its connections end when one read or write takes too long. A read
+// timeout of 0 means no limit; write must be positive.
 func (d dialer) client(read, write time.Duration) *http.Client {
 	connect := &net.Dialer{Timeout: d.timeout}
 	if d.local.IsValid() {

@@ -1,7 +1,7 @@
 // Package peer carries bytes between members, in the protocol of etcd 3.7: streams of raft
-// messages, the pipeline, snapshots and probes over HTTP/1.1, and the pages that members ask
-// each other for. It does not interpret messages. It only refuses those that would make the
-// raft library panic (admit.go).
+// messages, the pipeline, snapshots and probes over HTTP/1.1, and the management endpoints that
+// members call on each other. It does not interpret messages. It only refuses those that would
+// make the raft library panic (admit.go).
 //
 // # Nouns
 //
@@ -12,11 +12,12 @@
 //   - outgoing: a stream that the other member has dialed. It has a bounded queue. The goroutine
 //     of the HTTP handler writes the queued messages, and flushes when the queue is empty. A
 //     newer stream replaces it.
-//   - incoming.go dials the streams of the other member's messages until the link is removed.
+//   - incoming.go dials and redials the streams on which the other member sends, until the link
+//     is removed.
 //   - pace: the pauses between tries to reach a member that refuses, or is down.
 //   - pipeline: one POST per message. It serves members without a stream, and remotes: senders
 //     that are not known as members yet.
-//   - Client and Management: the pages about members, versions, hashes and leases.
+//   - Client and Management: the endpoints for members, versions, hashes and leases.
 //
 // # Invariants
 //

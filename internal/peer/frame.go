@@ -34,8 +34,8 @@ type decoder interface {
 	decode() (m *raftpb.Message, n int, err error)
 }
 
-// readAll reads n bytes into buf, from its beginning. It allocates at most eager bytes, or as many
-// as have arrived, ahead of the data.
+// readAll reads n bytes into buf, from its beginning. It does not trust n: each step grows buf by
+// at most eager bytes or the number already read, whichever is larger.
 func readAll(r io.Reader, buf []byte, n int) ([]byte, error) {
 	buf = buf[:0]
 	for len(buf) < n {
@@ -84,8 +84,7 @@ func appendFrame(buf []byte, m *raftpb.Message) ([]byte, error) {
 	return buf, nil
 }
 
-// large is the size from which on a message's parts are counted before it is
-// decoded.
+// large is the size above which a message's fields are counted before it is decoded.
 const large = 1 << 20
 
 // plausible refuses a large message with many small parts. After decoding, each part would use

@@ -293,8 +293,8 @@ func (t *Transport) receive(ours string, from uint64, l *link, m *raftpb.Message
 	return http.StatusNoContent, ""
 }
 
-// patient is a body without a limit for the whole, but with one for each read. Reads fail when
-// the link or the Transport ends.
+// patient is a request body with a timeout for each read, but none for the whole transfer. Reads
+// fail when the link or the Transport ends.
 type patient struct {
 	t       *Transport
 	link    *link // nil when the sender is unknown

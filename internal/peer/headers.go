@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Headers of upstream's protocol, in the spelling of Go.
+// Headers of upstream's protocol, in net/http's canonical form.
 const (
 	headerFrom       = "X-Server-From"
 	headerVersion    = "X-Server-Version"

@@ -69,7 +69,7 @@ func (l *link) dial(url string, k kind) (io.ReadCloser, error) {
 	return resp.Body, nil
 }
 
-// answered checks the head of the answer to a request for a stream.
+// answered checks the status and headers of the response to a request for a stream.
 func (l *link) answered(resp *http.Response) error {
 	cluster := resp.Header.Get(headerCluster)
 	if cluster != "" && cluster != l.t.cluster {
@@ -132,7 +132,8 @@ func (l *link) read(k kind, body io.ReadCloser) (err error) {
 	}
 }
 
-// deliver delivers an admitted message. Raft repeats messages that are dropped.
+// deliver delivers an admitted message. A dropped message is only counted, because raft tolerates
+// message loss.
 func (l *link) deliver(m *raftpb.Message) {
 	if err := l.t.cfg.Deliver(m); err != nil {
 		l.counts.receivedFailures.Add(1)

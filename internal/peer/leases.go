@@ -11,13 +11,13 @@ import (
 	"etcd.alt/api/leasepb"
 )
 
-// Paths of the pages about leases. Only the leader knows the remaining time of a lease.
+// Paths of the lease endpoints. Only the leader knows the remaining time of a lease.
 const (
 	pathLeases         = "/leases"
 	pathLeasesInternal = "/leases/internal"
 )
 
-// leaseMessage is a request or an answer of the pages about leases.
+// leaseMessage is a request or a response of the lease endpoints.
 type leaseMessage interface {
 	MarshalVT() ([]byte, error)
 	UnmarshalVT([]byte) error
@@ -95,8 +95,8 @@ func answerOfLease(w http.ResponseWriter, res leaseMessage, err error) {
 }
 
 // RenewLease asks the leader to renew a lease, and returns the TTL in seconds. After errors other
-// than errs.LeaseNotFound and errs.TimeoutWaitAppliedIndex the call may be repeated at the leader
-// of that moment.
+// than errs.LeaseNotFound and errs.TimeoutWaitAppliedIndex the call may be repeated at the
+// current leader.
 func (c *Client) RenewLease(ctx context.Context, url string, id int64) (ttl int64, err error) {
 	var res etcdserverpb.LeaseKeepAliveResponse
 	err = c.askOfLease(ctx, url, pathLeases, &etcdserverpb.LeaseKeepAliveRequest{ID: id}, &res)

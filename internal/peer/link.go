@@ -15,21 +15,21 @@ import (
 type link struct {
 	t      *Transport
 	id     uint64
-	remote bool // only its pipeline is used
+	remote bool // not known as a member; only its pipeline is used
 
 	ctx      context.Context // ends when the link is retired or closed
 	cancel   context.CancelFunc
 	posting  context.Context // ends when the link is closed
 	stop     context.CancelFunc
 	urls     addresses
-	paces    [kindsOfStreams]*pace // of the streams that this side dials
+	paces    [kindsOfStreams]*pace // backoff for the streams that this side dials
 	out      [kindsOfStreams]atomic.Pointer[outgoing]
 	pipeline *pipeline
 	format   atomic.Int32 // SnapshotFormat that the member reads; 0 before the first exchange
 	status   status
 	counts   *counts
-	log      *zap.Logger // for lines that a sometimes bounds
-	states   *zap.Logger // for changes of the connection, some per second
+	log      *zap.Logger // unsampled; callers rate-limit warnings with the said fields
+	states   *zap.Logger // for connection state changes; see maxStates
 
 	snapshot     atomic.Bool // a snapshot is being sent
 	saidLost     sometimes

@@ -55,11 +55,11 @@ type hashRequest struct {
 	Revision int64 `json:"revision"`
 }
 
-// Management serves the pages that members ask each other for. Its functions are called from the
-// goroutines of requests.
+// Management serves the HTTP endpoints that members call on each other. Its functions are called
+// from the goroutines of requests.
 type Management struct {
 	ClusterID uint64
-	// Members returns the members that this member knows, by ID.
+	// Members returns the members that this member knows, sorted by ID.
 	Members func() []Member
 	// Promote makes a learner a voter, with the authorization that the asking member forwards, and
 	// returns the members after that. The errors of promoteTexts have answers of their own.
@@ -74,8 +74,8 @@ type Management struct {
 	// have answers of their own.
 	RenewLease      func(ctx context.Context, id int64) (ttl int64, err error)
 	LeaseTimeToLive func(ctx context.Context, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error)
-	// State returns a copy of the state of this member for the member from, or ErrNotCorrupt. The caller
-	// closes the content.
+	// State returns a copy of the state of this member for the requesting member (from), or
+	// ErrNotCorrupt. The caller closes the content.
 	State func(ctx context.Context, from uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error)
 	// Versions returns the versions of the member and of the cluster.
 	Versions func() Versions

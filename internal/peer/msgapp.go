@@ -11,8 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Frames of a msgapp stream, version 2. Both ends keep the term and index of the last entry on the
-// stream. A frame of entries continues there without naming the place.
+// Frames of a msgapp stream, version 2. Both ends keep the term and index of the last entry on
+// the stream. A frame of entries continues from that position, so it omits the previous term and
+// index.
 const (
 	frameHeartbeat = 0
 	frameEntries   = 1
@@ -77,7 +78,7 @@ func appendEntry(buf []byte, e *raftpb.Entry) []byte {
 // msgappDecoder reads the msgapp stream.
 type msgappDecoder struct {
 	r        *bufio.Reader
-	from, to uint64 // of the messages that frames of entries stand for
+	from, to uint64 // sender and recipient of the messages rebuilt from frameEntries
 	at       position
 	scratch  []byte
 	fixed    [8]byte

@@ -26,7 +26,7 @@ type outgoing struct {
 	link  *link
 	kind  kind
 	conn  *impatient
-	end   net.Conn // the connection below TLS, which closes without a message
+	end   net.Conn // the connection below TLS, closed directly to skip close_notify
 	enc   encoder
 	queue *queue
 	buf   []byte // room for the head of a chunk, then its content
@@ -87,8 +87,8 @@ func (o *outgoing) routineWrite(head []byte) {
 	}
 }
 
-// write encodes and writes the messages. After an error it returns the number of messages
-// that certainly did not leave.
+// write encodes and writes the messages. After an error it returns an estimate of the number of
+// lost messages, at least 1.
 func (o *outgoing) write(items []item) (left int, err error) {
 	for i, it := range items {
 		before := len(o.buf)
@@ -131,7 +131,7 @@ func (o *outgoing) reset() {
 	o.buf = o.buf[:chunkHead]
 }
 
-// head is the beginning of a response that never ends.
+// head returns the status line and headers of a stream's chunked response.
 func head(h http.Header) []byte {
 	b := []byte("HTTP/1.1 200 OK\r\n")
 	for _, name := range []string{HeaderArchive, StoreFormat, headerCluster, headerVersion} {

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// pace spaces the tries to reach a member. The pause between two tries grows while they
-// fail. A handshake of TLS takes a millisecond of CPU on both sides, so a member whose
-// certificate is refused must not try again ten times a second.
+// pace is the exponential backoff between attempts to reach a member. A TLS handshake takes a
+// millisecond of CPU on both sides, so a member with a rejected certificate must not retry ten
+// times a second.
 type pace struct {
 	first time.Duration // the pause after one failure
 
@@ -29,7 +29,7 @@ func newPace(first time.Duration) *pace {
 	return p
 }
 
-// failed begins a pause, which is no longer than longest and a quarter.
+// failed begins a pause. It is capped at longest before a jitter of ±25% is applied.
 func (p *pace) failed(longest time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,9 +72,9 @@ func (p *pace) wait(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// unreachable reports whether no connection was made. Such a try costs next to nothing. All
-// other failures cost a connection, and mostly a handshake of TLS: the member has refused a
-// certificate, a cluster or a version, or its process stands still.
+// unreachable reports whether no connection was made. Such a try costs next to nothing. All other
+// failures cost a connection, and usually a TLS handshake: the member has refused a certificate,
+// a cluster ID or a version, or its process hangs.
 func unreachable(err error) bool {
 	var dial *net.OpError
 	return errors.As(err, &dial) && dial.Op == "dial"

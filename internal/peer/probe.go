@@ -18,7 +18,7 @@ type probed struct {
 	Now time.Time
 }
 
-// maxSkew is the difference between clocks from which on it is logged.
+// maxSkew is the clock difference above which a warning is logged.
 const maxSkew = time.Second
 
 // routineProbe measures the round trip to the member.

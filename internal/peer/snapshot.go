@@ -26,8 +26,9 @@ func (l *link) sendSnapshot(m *raftpb.Message) {
 	}
 }
 
-// takesSnapshots reports whether it is known which program the member runs, and so in which format
-// it reads a snapshot. That is unknown before the first exchange, and raft tries again.
+// takesSnapshots reports whether it is known which program the member runs, and so in which
+// format it reads a snapshot. Before the first exchange it is unknown: the snapshot fails, and
+// raft tries again.
 func (l *link) takesSnapshots() bool {
 	return !l.remote && l.format.Load() != 0
 }

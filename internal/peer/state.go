@@ -24,7 +24,7 @@ const (
 // ErrNotCorrupt is returned by Management.State for a member that needs no other state.
 var ErrNotCorrupt = errors.New("the alarm CORRUPT is not raised for the member that asks")
 
-// serveState sends the whole state to a member whose own is corrupt.
+// serveState sends the whole state to a member that has a corrupt one.
 func (m Management) serveState(w http.ResponseWriter, r *http.Request) {
 	if !allow(w, r, http.MethodGet) {
 		return
@@ -49,11 +49,11 @@ func (m Management) serveState(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerIndex, strconv.FormatUint(at.GetIndex(), 10))
 	w.Header().Set(headerTerm, strconv.FormatUint(at.GetTerm(), 10))
 	w.Header().Set("Content-Type", "application/octet-stream")
-	_, _ = io.Copy(w, content) // the receiver finds that the end is missing
+	_, _ = io.Copy(w, content) // the receiver detects a truncated copy
 }
 
-// State asks a member for its state, which other members get only while the alarm CORRUPT is raised for them.
-// The caller closes the content.
+// State asks a member for its state. The member sends it only while a CORRUPT alarm is raised for
+// the requesting member (from). The caller closes the content.
 func (c *Client) State(ctx context.Context, url string, from uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+pathState, nil)
 	if err != nil {

@@ -8,22 +8,22 @@ import (
 
 // PeerStats has the counters of one other member since it was added. Times are in seconds.
 type PeerStats struct {
-	Active             bool   // a stream of its messages is connected
+	Active             bool   // at least one incoming stream is connected
 	Remote             bool   // it is not known as a member
 	SentBytes          uint64 // of messages with their frames, without HTTP
 	ReceivedBytes      uint64
 	SentFailures       uint64 // messages dropped
 	ReceivedFailures   uint64 // messages that were refused here, or by Config.Deliver
-	Refused            uint64 // the part of them that broke the protocol
-	Disconnects        uint64 // losses of the last stream
+	Refused            uint64 // those of ReceivedFailures that broke the protocol
+	Disconnects        uint64 // how often the last incoming stream was lost
 	RoundTrip          Durations
 	SnapshotsSent      uint64
 	SnapshotSendErrors uint64
-	SnapshotSending    int64 // now
+	SnapshotSending    int64 // transfers in progress
 	SnapshotSendTime   Durations
 	SnapshotsReceived  uint64
 	SnapshotRecvErrors uint64
-	SnapshotReceiving  int64 // now
+	SnapshotReceiving  int64 // transfers in progress
 	SnapshotRecvTime   Durations
 }
 
@@ -73,7 +73,7 @@ func (t *transfers) begin() (end func(ok bool)) {
 	}
 }
 
-// durations counts rare events in doubling buckets.
+// durations is a histogram for infrequent events. Each bucket's bound is twice the previous one.
 type durations struct {
 	first   float64
 	buckets int

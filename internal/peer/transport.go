@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// maxRemotes bounds the senders without membership to which answers can be sent.
+// maxRemotes bounds the number of remotes: senders that get answers but are not known as members.
 const maxRemotes = 64
 
 // Transport connects a member with the others of its cluster. Any number of
@@ -69,9 +69,8 @@ func newTransport(cfg Config, timing timing) (*Transport, error) {
 	return t, nil
 }
 
-// Close stops everything and waits until it has stopped: streams of both
-// directions, snapshots, and requests that Handler serves. Snapshots under way
-// have failed.
+// Close stops everything and waits until it has stopped: streams of both directions, snapshots,
+// and requests that Handler serves. Snapshots in progress are reported as failed.
 func (t *Transport) Close() {
 	t.mu.Lock()
 	t.mu.closed = true
@@ -168,7 +167,7 @@ func (t *Transport) join(id uint64, urls []string, remote bool) *link {
 	return l
 }
 
-// Update changes the URLs of a member. Connections that stand are kept. If Add has refused the
+// Update changes the URLs of a member. Established connections are kept. If Add has refused the
 // earlier URLs, Update adds the member.
 func (t *Transport) Update(id uint64, urls []string) error {
 	l := t.link(id)

@@ -20,8 +20,8 @@ type Cluster struct {
 	Advertised []url.URL
 	// Initial is --initial-cluster. If it is empty, this member is the only one.
 	Initial string
-	// Unnamed allows members without a name in Initial, "=url". For a member that joins, the list
-	// has those that have not started yet in this form.
+	// Unnamed allows members without a name in Initial, "=url". When a member joins, members that
+	// have not started yet are listed in this form.
 	Unnamed bool
 	// Token is --initial-cluster-token.
 	Token string
@@ -34,8 +34,8 @@ func (c *Cluster) source() string { return cmp.Or(c.Source, "--initial-cluster")
 // namedURL is one part of --initial-cluster: a peer URL and the name of its member.
 type namedURL struct{ name, url string }
 
-// Check returns an error if --initial-cluster is malformed. It looks at nothing else, since
-// the members count at the first start alone.
+// Check returns an error if --initial-cluster is malformed. It checks only the syntax, because
+// the member list is used only at the first start.
 func (c *Cluster) Check() error {
 	_, err := c.parse()
 	return err

@@ -17,10 +17,10 @@ const (
 	resolveRetry = 500 * time.Millisecond
 )
 
-// Comparer compares peer URLs that may be spelled in different ways. Two URLs are
-// equal if scheme and port are equal and the hosts have an address in common.
-// "localhost" is equal to itself alone, since it is another machine for each member.
-// A Comparer keeps the addresses that it has looked up, and belongs to one goroutine.
+// Comparer compares peer URLs that may be spelled in different ways. Two URLs are equal if
+// scheme, port and path are equal and the hosts have an address in common. "localhost" matches
+// only itself, since it is a different machine for each member. A Comparer keeps the addresses
+// that it has looked up, and belongs to one goroutine.
 type Comparer struct {
 	lookup LookupIP
 	hosts  map[string]addresses

@@ -10,22 +10,22 @@ import (
 )
 
 // A member that was restored from an old copy of its disk has forgotten votes and entries. The
-// cluster may then commit other entries where some member has committed entries already. The
-// library does not see this: a follower answers an append below its commit index with that
+// cluster may then commit different entries at indexes that some member has already committed.
+// The library does not see this: a follower answers an append below its commit index with that
 // index, and the leader counts it.
 //
 // Therefore the log of each leader is compared with the log of this member:
 //
-//   - An entry up to the commit index must have the leader's term.
+//   - An entry up to the commit index must have the same term in both logs.
 //   - Two entries with the same index and term must have the same data. They differ if a
 //     restored cluster has used a term again.
 //   - A term has one leader.
 //   - An append is acknowledged up to its own last entry, and no further.
 //
-// A leader sends only entries that the follower seems to miss. So a follower refuses the first
-// append of a term, and asks for its own last entry with data before that append. No two
-// requests have the same data: if that entry is the same, so are all entries before it. A
-// leader that has forgotten the entry sends its proof.
+// A leader sends only entries that the follower seems to miss. So a follower rejects the first
+// append of a term, and asks the leader to resend from the follower's last non-empty entry before
+// that append. No two requests have the same data: if that entry matches, so do all entries
+// before it. A leader that has compacted the entry sends the copy in its proof (proof.go).
 
 // ErrDiverged stops a member if its log contradicts the log of its leader. The data of this
 // member, or of others, was restored from an old copy.
@@ -43,12 +43,12 @@ type leaderLog struct {
 	id, term uint64
 	shown    uint64 // entries up to this index were compared, or replaced by the leader's
 	wanted   uint64 // the entry that was asked for last
-	asked    int    // how often
-	agrees   bool   // the log has all that this member has committed
+	asked    int    // number of requests for wanted
+	agrees   bool   // the leader has all entries that this member has committed
 }
 
-// ask reports whether the leader is to be asked for an entry, and counts that. Each answer may
-// lead to an earlier entry.
+// ask reports whether the leader should be asked for an entry, and counts the attempt. Each
+// answer may lead to an earlier entry.
 func (l *leaderLog) ask(entry uint64) bool {
 	if l.wanted == 0 || entry < l.wanted {
 		l.wanted, l.asked = entry, 0
@@ -104,7 +104,8 @@ func (n *Node) examineSnapshot(m *raftpb.Message, commit uint64) (*raftpb.Messag
 		n.leader.asked = maxAsked // the leader has forgotten the requested entry
 		return heartbeat(m), nil  // raft would acknowledge the commit index
 	}
-	// The entries up to here come with the state, which is compared when it is installed.
+	// The entries up to the snapshot's index are covered by the state, which is compared when it
+	// is installed.
 	n.leader.shown = max(n.leader.shown, at.GetIndex())
 	return m, nil
 }
@@ -135,9 +136,9 @@ func (n *Node) examineAppend(m *raftpb.Message, commit uint64) (*raftpb.Message,
 	}
 	known := min(end, n.final)
 	if known < prev {
-		// The member had these entries before, and acknowledges them when they are applied.
-		// After an answer to a heartbeat, the leader would send them again at once, without
-		// end.
+		// The member already has these entries, and acknowledges them once they are applied. Raft
+		// gets no heartbeat here: its response would make the leader resend them at once, in an
+		// endless loop.
 		return nil, nil
 	}
 	n.answer(m, &raftpb.Message{Index: proto.Uint64(known)})
@@ -173,8 +174,8 @@ func (n *Node) diverged(m *raftpb.Message, index uint64) error {
 		ErrDiverged, m.GetFrom(), m.GetTerm(), index, n.final)
 }
 
-// askFrom refuses an append, so that the leader sends the entries after index. Other refusals
-// have no commit index.
+// askFrom refuses an append, so that the leader sends the entries after index. Unlike the
+// library's rejections, this one carries a commit index, by which hasForgotten recognizes it.
 func (n *Node) askFrom(m *raftpb.Message, index uint64) *raftpb.Message {
 	term := n.log.proof.term
 	if index >= n.log.prevIndex {

@@ -1,16 +1,15 @@
-// Package raft is the consensus of one member as a value. Ticks, messages, proposals and
-// finished writes go in. Entries to append, entries to apply and messages to send come out. The
-// package has no clock and no goroutine and does no I/O, so the same code runs in a member and
-// in the simulator.
+// Package raft implements the consensus of one member as a passive state machine. Ticks,
+// messages, proposals and finished writes go in. Entries to append, entries to apply and messages
+// to send come out. The package has no clock and no goroutine and does no I/O, so the same code
+// runs in a member and in the simulator.
 //
 // The algorithm is go.etcd.io/raft/v3 with asynchronous storage writes. This package adds what
 // that library leaves to its caller:
 //
 //   - the log in memory, from which the library reads (Log);
-//   - the rule that nothing that carries a term is sent before that term is on
-//     disk (gate.go). The library sends votes and appends of a new term at once.
-//     A member that forgets its vote in a power cut could then win or grant the
-//     same term twice;
+//   - the rule that no message is sent before its term is on disk (gate.go). The library sends
+//     votes and appends of a new term at once. A member that forgets its vote in a power cut
+//     could then win or grant the same term twice;
 //   - a comparison of each leader's log with the log of this member (agree.go).
 //     After a restore from an old copy, a member may have committed entries that
 //     the cluster does not have, and the library would not notice;

@@ -16,7 +16,7 @@ type Log struct {
 	entries             []*raftpb.Entry // entries[i] has index prevIndex+1+i
 	proof               proof
 	bytes               int64
-	behind              int64 // the part of bytes for applied entries
+	behind              int64 // the share of bytes that applied entries use
 	// pin, unless 0, keeps all entries above it: a follower needs them after a snapshot.
 	pin uint64
 	// wanted means that the library has asked for a snapshot. offer is a snapshot that the
@@ -71,7 +71,7 @@ func (l *Log) append(entries []*raftpb.Entry) {
 	l.count(entries)
 }
 
-// count counts entries that were appended.
+// count adds the memory of appended entries to l.bytes.
 func (l *Log) count(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		l.bytes += cost(e)
@@ -136,7 +136,8 @@ func (l *Log) Term(i uint64) (uint64, error) {
 }
 
 // mayHave reports whether an entry with this index and term is compatible with the log: the log
-// has it, or has forgotten an entry there. Terms never decrease within a log.
+// has it, ends before index, or has compacted an entry there that could have had this term. Terms
+// never decrease within a log.
 func (l *Log) mayHave(index, term uint64) bool {
 	if index < l.prevIndex {
 		return term <= l.prevTerm

@@ -12,11 +12,11 @@ import (
 
 // Limits of one member. They bound memory, and upstream's members expect them of a peer.
 const (
-	maxMessageBytes     = 1 << 20  // entries in one append message, unless they are one batch of Propose
+	maxMessageBytes     = 1 << 20  // entries in one append message; one batch of Propose may exceed it
 	maxApplyBytes       = 8 << 20  // entries in one apply task
-	maxUncommittedBytes = 64 << 20 // entries that a leader accepts from other members ahead of the quorum
+	maxUncommittedBytes = 64 << 20 // uncommitted entries that a leader accepts from other members
 	maxInflightMessages = 512      // unacknowledged append messages to one peer
-	maxInflightBytes    = 48 << 20 // their entries, without those of maxUncountedBytes
+	maxInflightBytes    = 48 << 20 // entries in those messages, excluding maxUncountedBytes
 	maxUncountedBytes   = 16 << 20 // unacknowledged proposals that the library does not count, see Propose
 )
 
@@ -68,7 +68,7 @@ type Node struct {
 	// appliedTerm is the term of the last applied entry. A leader answers read barriers only if
 	// that is its own term.
 	appliedTerm uint64
-	conf        *raftpb.ConfState // in force, as of applied
+	conf        *raftpb.ConfState // the configuration at the applied index
 	learner     bool
 	departure   departure
 	// promised is an index up to which other members may have acknowledged requests, although
@@ -86,18 +86,18 @@ type Node struct {
 	durableCommit      uint64 // a commit index that is on disk
 	installing         int    // snapshots in unfinished append tasks
 
-	leader leaderLog // of the last other leader
-	// reads are barriers answered by a leader before its log was compared. The last one was
-	// requested in readTerm.
+	leader leaderLog // comparison with the latest leader other than this member
+	// reads holds answered read barriers until the leader's log has been compared with this one.
+	// The last one was requested in readTerm.
 	reads    []Read
 	readTerm uint64
 
 	activity  activity
 	uncounted uncounted
 	ahead     uint64            // a member that has acknowledged entries which this leader has not sent
-	sending   uint64            // the member that a snapshot was sent to and that has not passed it yet
+	sending   uint64            // the receiver of a snapshot, until it has caught up to the snapshot's index
 	receiver  uint64            // the member that the last offered snapshot was sent to
-	removals  []*raftpb.Message // for the members that were removed last
+	removals  []*raftpb.Message // final appends for members that were just removed; see RemovalMessages
 }
 
 // New builds a Node. It refuses a log that cannot belong to the applied state. The caller has

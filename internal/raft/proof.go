@@ -7,12 +7,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// proof has the last entry with data among those that a log has forgotten, and the entries
-// after it up to the beginning of the log. A leader sends it to a member, so that the member
-// can compare the two logs.
+// proof keeps the last non-empty entry that was compacted from a log, and the empty entries
+// between it and the start of the log. A leader sends it to a member, so that the member can
+// compare the two logs.
 type proof struct {
 	entries []*raftpb.Entry // the first has data, the others have none
-	term    uint64          // of the entry before
+	term    uint64          // term of the entry before entries[0]
 }
 
 // forget updates the proof when the log forgets entries. before is the term of the entry before
@@ -41,8 +41,9 @@ func (p *proof) first() uint64 {
 	return p.entries[0].GetIndex()
 }
 
-// prove compacts a log without a proof, so that it begins after an entry with data. A log that
-// was read from disk, or that begins with a snapshot, has no proof for the entries before it.
+// prove creates a missing proof by compacting the log through its first non-empty entry, if that
+// entry may be dropped. A log that was read from disk, or that begins with a snapshot, has no
+// proof for the entries before it.
 func (n *Node) prove() {
 	if n.log.prevIndex == 0 || n.log.proof.first() != 0 {
 		return
@@ -58,8 +59,8 @@ func (n *Node) prove() {
 	}
 }
 
-// Releasable returns the last entry that may be deleted on disk if the state is durable up to
-// an entry. The last entry with data stays, so that a proof exists after a restart.
+// Releasable returns the last entry that may be deleted on disk when the state is persisted up to
+// the index durable. The last entry with data stays, so that a proof exists after a restart.
 func (n *Node) Releasable(durable uint64) uint64 {
 	if data := n.log.lastData(durable); data != 0 {
 		return data - 1

@@ -17,8 +17,8 @@ func (n *Node) Propose(entries []*raftpb.Entry) error {
 	if !n.Status().IsLeader || !n.mayOmitData(entries) {
 		return n.propose(entries)
 	}
-	// The library of a leader copies the entries. It gets them without their data, which is
-	// large, and the copies get the data before they leave the Node.
+	// On a leader, the library copies the entries. To avoid copying their data, it is detached
+	// here and attached to the copies before they leave the Node.
 	data := make([][]byte, len(entries))
 	for i, e := range entries {
 		data[i], e.Data = e.Data, nil
@@ -36,15 +36,15 @@ func (n *Node) Propose(entries []*raftpb.Entry) error {
 	return err
 }
 
-// uncounted describes the proposals that the library has got without their data. It does not
-// count them as bytes on their way to a follower.
+// uncounted describes the proposals that were passed to the library without their data. The
+// library does not count them as bytes in flight to a follower.
 type uncounted struct {
 	bytes int
 	last  uint64 // the index of the last one
 }
 
 // mayOmitData reports whether the library may get proposals without their data, and counts them
-// in that case. Otherwise a slow follower would be sent more than its queue takes, and messages
+// in that case. Without this limit, a slow follower's send queue would overflow, and messages
 // would be lost.
 func (n *Node) mayOmitData(entries []*raftpb.Entry) bool {
 	size := 0
@@ -62,8 +62,8 @@ func (n *Node) mayOmitData(entries []*raftpb.Entry) bool {
 	return true
 }
 
-// onItsWay reports whether an entry may be on its way to a follower. One that is being probed has
-// at most one message under way.
+// onItsWay reports whether an entry may be in flight to a follower. Followers that are being
+// probed are ignored, because they have at most one message in flight.
 func (n *Node) onItsWay(index uint64) (is bool) {
 	n.raw.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		is = is || id != n.id && p.State == tracker.StateReplicate && p.Match < index
@@ -108,8 +108,8 @@ func (n *Node) ProposeChange(data []byte) error {
 func (n *Node) StepProposals(m *raftpb.Message) error {
 	s := n.Status()
 	n.activity.note(m.GetFrom())
-	// The library of a leader replaces a configuration change by an empty entry until it has applied
-	// an entry of its own term and the change before; see ProposeChange.
+	// The library of a leader replaces a configuration change by an empty entry until it has
+	// applied an entry of its own term and the previous change; see ProposeChange.
 	entries := m.GetEntries()
 	first := entries[0]
 	early := first.GetType() != raftpb.EntryNormal && (n.appliedTerm != s.Term || n.lastChange > n.applied)
@@ -118,7 +118,7 @@ func (n *Node) StepProposals(m *raftpb.Message) error {
 	}
 	err := n.raw.Step(m)
 	if len(entries) == 1 && entries[0] != first {
-		entries[0] = first // the change before is in no append task yet
+		entries[0] = first // undo the replacement; lastChange does not include the previous change yet
 		return ErrDropped
 	}
 	return err

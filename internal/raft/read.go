@@ -44,9 +44,10 @@ func (n *Node) answeredReads() (answered []Read) {
 // barrier. This member must lead, be the only voter, and have applied an entry of its own term.
 // It has then applied every acknowledged write.
 //
-// A configuration change in the log ends this. The new voter may apply the change earlier, and
-// acknowledge writes that are not applied here. The same holds for a removed voter: it may have
-// acknowledged all entries that were committed with it.
+// It returns false while the log has an unapplied configuration change. The new voter may apply
+// the change earlier, and acknowledge writes that are not applied here. The same holds for a
+// removed voter: it may have acknowledged all entries that were committed together with its
+// removal.
 func (n *Node) CanReadLocally() bool {
 	if !n.IsSoleVoter() || max(n.lastChange, n.promised) > n.applied {
 		return false

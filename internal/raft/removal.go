@@ -12,25 +12,25 @@ import (
 //
 //   - If another leader has sent the commit index of the removal, that leader has it on disk.
 //   - If this member led until its removal, or has restarted since, possibly no other member
-//     knows that the removal is committed. The second of two members would then need the
-//     vote of this one. This member keeps running, votes, and sends the commit index. It is
-//     finished when a leader sends that index back, or when another voter refuses its
+//     knows that the removal is committed. In a cluster of two, the remaining member would then
+//     need the vote of this one. This member keeps running, votes, and sends the commit index. It
+//     is finished when a leader sends that index back, or when another voter refuses its
 //     connections.
 //
-// Its client has the answer then. But if the leader that has removed this member is lost at that moment,
-// the others may not know of the commit. Two that are left of four voters would need the vote of this member.
-// So it runs a little longer: until most voters refuse its connections, or a request's timeout has
-// passed, which is longer than some elections.
+// At that point the client gets its answer. But if the leader that removed this member fails just
+// then, the others may not know of the commit. Of four voters, the two that remain would need
+// this member's vote. So it keeps running until most voters refuse its connections, or for one
+// request timeout, which is long enough for several elections.
 //
-// A candidate that asks a removed member for its vote does not know of the removal. The answer to the
-// vote may have to be no, because the removed member has more entries. So that member also tells the candidate
-// which entries are committed.
+// A candidate that asks a removed member for its vote does not know of the removal. The removed
+// member may have to reject the vote, because its log is longer. So it also sends its commit
+// index to the candidate.
 
 // departure describes the removal of this member.
 type departure struct {
 	removed   bool
 	index     uint64     // the entry that has removed it
-	term      uint64     // in which that was applied
+	term      uint64     // the term in which that entry was applied
 	followers []Progress // the members at that time, if this one led them
 	told      uint64     // the highest commit index that a leader has sent to this member
 }
@@ -40,9 +40,10 @@ func (n *Node) MustStay() bool {
 	return n.departure.removed && n.departure.told < n.departure.index
 }
 
-// MayLeave reports whether this member may end because another one refuses its connections. That one
-// has applied the removal. A learner cannot lead the others with that knowledge: if this member has
-// applied its removal too, the only other voter may still need its vote.
+// MayLeave reports whether this member may stop because the member refusedBy has applied the
+// removal and refuses its connections. If this member has applied its removal too, a learner's
+// refusal is not enough: a learner cannot lead, and the only other voter may still need this
+// member's vote.
 func (n *Node) MayLeave(refusedBy uint64) bool {
 	return isMember(n.conf, n.id) || !slices.Contains(n.conf.GetLearners(), refusedBy)
 }
@@ -113,9 +114,9 @@ func (n *Node) FinalHeartbeats() []*raftpb.Message {
 	return out
 }
 
-// RemovalMessages returns, once, the last MsgApp for each member whose removal was just
-// applied. It has the entries that the member may lack, up to the removal. Raft stops sending
-// to removed members, but a client may wait at one of them for the answer to that removal.
+// RemovalMessages returns, once, a final MsgApp for each member that the last applied entries
+// removed. It has the entries that the member may lack, up to the removal. Raft stops sending to
+// removed members, but a client may wait at one of them for the answer to that removal.
 func (n *Node) RemovalMessages() []*raftpb.Message {
 	out := n.removals
 	n.removals = nil
@@ -149,8 +150,9 @@ func (n *Node) prepareRemovalMessages(before []Progress) {
 	}
 }
 
-// tellCommit tells a candidate how much of its log is committed, if this member is not a member any
-// more. It is a response to a heartbeat, with two fields that others ignore.
+// tellCommit tells a candidate how much of its log is committed, if this member has left the
+// configuration. The message is a MsgHeartbeatResp with Commit and LogTerm set; only learnCommit
+// reads these fields.
 func (n *Node) tellCommit(candidate *raftpb.Message, term uint64) {
 	known := min(candidate.GetIndex(), n.final)
 	logTerm, err := n.log.Term(known)
@@ -163,13 +165,14 @@ func (n *Node) tellCommit(candidate *raftpb.Message, term uint64) {
 	}})
 }
 
-// learnCommit takes the commit index of a message of tellCommit, if this member has no leader. Both
-// logs have the same entries up to there, because the last one has the same term.
+// learnCommit adopts the commit index sent by tellCommit, if this member has no leader. Both logs
+// have the same entries up to there, because the last one has the same term.
 func (n *Node) learnCommit(m *raftpb.Message, s Status) {
 	commit := m.GetCommit()
 	if s.Leader != 0 || commit <= s.Commit || commit > n.log.last() || !n.log.mayHave(commit, m.GetLogTerm()) {
 		return
 	}
-	// A heartbeat of no member is how the library takes a commit index. It sends the response to no member.
+	// A heartbeat without a sender passes the commit index to the library. The response is
+	// addressed to raft.None, and collect drops it.
 	_ = n.raw.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), To: proto.Uint64(n.id), Term: proto.Uint64(s.Term), Commit: proto.Uint64(commit)})
 }

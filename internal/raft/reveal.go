@@ -7,10 +7,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The commit of a configuration change is on the leader's disk before any other member learns
-// of it. A removed member that learns of its removal answers its clients, and may then be gone
-// for ever. If a power cut took the commit from the leader, a second member would be missing
-// there: the leader still needs the vote of the removed one.
+// The commit of a configuration change is on the leader's disk before any other member learns of
+// it. A removed member that learns of its removal answers its clients, and may then be gone for
+// ever. If the leader then lost the commit index in a power cut, it would still need the removed
+// member's vote, and a cluster of two would have no quorum.
 
 // concealCommit lowers the commit index in a message below a configuration change that is not
 // known to be committed on disk.

@@ -17,12 +17,12 @@ import (
 // SnapshotWanted reports whether a follower needs a snapshot and none is offered or being sent.
 func (n *Node) SnapshotWanted() bool { return n.log.wanted && n.log.offer == nil && n.sending == 0 }
 
-// Pin keeps the log from the applied index on, while a copy of the state is made that goes at
-// least as far. Offer or Withdraw end that.
+// Pin keeps the log from the applied index on, while a copy of the state is made at that index or
+// a later one. Offer moves the pin, and Withdraw releases it.
 func (n *Node) Pin() { n.log.pin = n.applied }
 
 // Offer offers a snapshot to raft. The log keeps the entries after it until the snapshot is
-// withdrawn, or until its receiver has passed it.
+// withdrawn, or until its receiver has caught up to its index.
 func (n *Node) Offer(m *raftpb.SnapshotMetadata) {
 	n.log.wanted = false
 	n.log.offer = &raftpb.Snapshot{Metadata: m}
@@ -58,8 +58,8 @@ func (n *Node) ReportSnapshot(id uint64, ok bool) {
 	}
 }
 
-// Unpin stops keeping the log for a snapshot if its receiver has passed it, has lost it or is
-// not active, or if this member does not lead any more.
+// Unpin stops keeping the log for a snapshot if its receiver has caught up to its index, needs
+// another snapshot or is not active, or if this member does not lead any more.
 func (n *Node) Unpin() {
 	if n.sending == 0 {
 		return
@@ -72,7 +72,7 @@ func (n *Node) Unpin() {
 	n.sending, n.log.pin = 0, 0
 }
 
-// LetGo stops keeping the log for a snapshot in any case. The receiver will need another
+// LetGo unconditionally stops keeping the log for a snapshot. The receiver will need another
 // snapshot.
 func (n *Node) LetGo() { n.sending, n.log.pin = 0, 0 }
 

@@ -13,7 +13,7 @@ type Status struct {
 	Leader uint64 // 0 for none
 	Term   uint64
 	Commit uint64
-	// Applied is the last entry that was acknowledged by Applied.
+	// Applied is the last entry that was reported to Node.Applied.
 	Applied  uint64
 	IsLeader bool
 	// Established means that this member leads and has applied an entry of its own term. It has

@@ -88,7 +88,7 @@ func (n *Node) collect() {
 func (n *Node) newAppend(m *raftpb.Message) *Append {
 	a := &Append{Entries: m.GetEntries(), responses: m.GetResponses(), MustSync: len(m.GetEntries()) > 0}
 	commitsChange := func() bool { return n.commit < n.lastChange && n.lastChange <= m.GetCommit() }
-	a.CommitsChange = commitsChange() // before the entries of the task bring another change
+	a.CommitsChange = commitsChange() // checked before noteChange moves lastChange to a newer change
 	if s := m.GetSnapshot(); !raft.IsEmptySnap(s) {
 		a.Snapshot, a.MustSync = s.GetMetadata(), true
 		n.installing++
@@ -101,10 +101,10 @@ func (n *Node) newAppend(m *raftpb.Message) *Append {
 	}
 	if m.Term != nil {
 		a.HardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
-		// The commit index need not be durable, because a majority knows it. That is not so for
-		// a configuration change: the second of two members may be gone for ever after its
-		// removal. A term must be durable, even one that came with a heartbeat: the gate holds
-		// the answers back until it is.
+		// The commit index need not be durable, because a majority knows it. That is not so for a
+		// configuration change: in a cluster of two, the removed member may be gone for ever. A
+		// term must be durable, even one that came with a heartbeat: the gate holds the answers
+		// back until it is.
 		a.CommitsChange = a.CommitsChange || commitsChange()
 		a.MustSync = a.MustSync || a.CommitsChange || m.GetTerm() != n.term || m.GetVote() != n.vote
 		n.term, n.vote, n.commit = m.GetTerm(), m.GetVote(), m.GetCommit()
@@ -122,7 +122,8 @@ func (n *Node) noteChange(entries []*raftpb.Entry) {
 	}
 }
 
-// Appended returns a task after its batch is written, and synced if MustSync is set.
+// Appended hands a task back to the Node after its batch is written, and synced if MustSync is
+// set.
 func (n *Node) Appended(a *Append) error {
 	if s := a.Snapshot; s != nil {
 		n.installed(s)
@@ -148,9 +149,10 @@ func (n *Node) Appended(a *Append) error {
 	return nil
 }
 
-// Applied returns a task after its entries are applied. changes has the decision of the state
-// machine for each configuration change among them, in order; a refused change has the node ID
-// 0. Applied returns the configuration after the entries, or nil if there was no change.
+// Applied hands a task back to the Node after its entries are applied. changes has the decision
+// of the state machine for each configuration change among them, in order; a refused change has
+// the node ID 0. Applied returns the configuration after the entries, or nil if there was no
+// change.
 func (n *Node) Applied(a *Apply, changes []*raftpb.ConfChange) (*raftpb.ConfState, error) {
 	var conf *raftpb.ConfState
 	var followers []Progress

@@ -13,16 +13,16 @@ import (
 
 // appends is the append stage, as the loop sees it.
 type appends struct {
-	running  int               // tasks on the other goroutine
-	changing int               // those of them that commit a configuration change
-	since    time.Duration     // when the oldest of them became the oldest
+	running  int               // tasks handed to the append goroutine
+	changing int               // running tasks that commit a configuration change
+	since    time.Duration     // when the oldest running task reached the head of the queue
 	lastSync time.Duration     // the duration of the last sync
 	parked   *raftpb.HardState // a commit index that waits for the next write
 	written  uint64            // bytes of all entries so far
 }
 
-// slowSync is the longest duration of the last sync with which the loop still writes in place.
-// It must not be blocked for long.
+// slowSync keeps a slow disk from blocking the loop: if the last sync took longer, writes go to
+// the append goroutine.
 const slowSync = 5 * time.Millisecond
 
 // gather returns the append tasks to write, and whether they need a sync. A commit index alone
@@ -50,7 +50,7 @@ func (s *appends) gather(given []*raft.Append) (tasks []*raft.Append, sync bool)
 	return tasks, sync
 }
 
-// handOver counts tasks that the other goroutine gets.
+// handOver records tasks that are passed to the append goroutine.
 func (s *appends) handOver(tasks []*raft.Append, now time.Duration) {
 	if s.running == 0 {
 		s.since = now
@@ -59,8 +59,8 @@ func (s *appends) handOver(tasks []*raft.Append, now time.Duration) {
 	s.changing += committingChanges(tasks)
 }
 
-// takeBack counts tasks that the other goroutine has written. sync is the duration of their sync, 0
-// for none.
+// takeBack records tasks that the append goroutine has written. sync is the duration of their
+// sync, 0 for none.
 func (s *appends) takeBack(tasks []*raft.Append, sync, now time.Duration) {
 	s.running -= len(tasks)
 	s.changing -= committingChanges(tasks)
@@ -79,7 +79,7 @@ func committingChanges(tasks []*raft.Append) (n int) {
 	return n
 }
 
-// age returns how long the oldest task has been the oldest, 0 without a task.
+// age returns how long the oldest task has been at the head of the queue, 0 without a task.
 func (s *appends) age(now time.Duration) time.Duration {
 	if s.running == 0 {
 		return 0
@@ -143,8 +143,8 @@ func (r *Core) writeLog(tasks []*raft.Append, sync bool) (took time.Duration, er
 	return r.c.Now() - start, nil
 }
 
-// writeParked writes a commit index that no other write has taken along. It is not synced,
-// because no caller waits for it. After a restart the member knows the commit index again.
+// writeParked writes a commit index that no other write has included, so that the member finds it
+// after a restart. It is not synced, because no caller waits for it.
 func (r *Core) writeParked() error {
 	if r.appendFailed != nil {
 		return r.appendFailed

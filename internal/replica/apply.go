@@ -13,7 +13,7 @@ import (
 type outcome struct {
 	changes []*raftpb.ConfChange
 	conf    *raftpb.ConfState
-	removal *removal // of this member
+	removal *removal // set if the task removed this member
 	err     error
 }
 
@@ -100,7 +100,7 @@ func (r *Core) finish(a *raft.Apply, o outcome) error {
 		r.answerRemoval()
 	}
 	if conf != nil {
-		r.offerAt = true // the next change waits for this one, with all proposals after it
+		r.offerAt = true // retry a change that was held for this one, and the proposals behind it
 		if r.c.OnConfChange != nil {
 			r.c.OnConfChange()
 		}

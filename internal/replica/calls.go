@@ -2,8 +2,8 @@ package replica
 
 import "sync"
 
-// calls has the callers of pending proposals by request ID. An answer goes to the goroutine
-// that takes the call out, so each call gets one answer.
+// calls has the callers of pending proposals by request ID. Only the goroutine that removes a
+// call answers it, so each call gets one answer.
 type calls struct {
 	mu struct {
 		sync.Mutex

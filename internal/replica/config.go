@@ -23,9 +23,9 @@ type Config struct {
 	// Send sends messages to other members. It keeps them, and does not block. It may be nil if
 	// the cluster will always have one member.
 	Send func(messages []*raftpb.Message)
-	// FirstRead is the ID before the first read barrier's. The IDs must be unique among all
-	// members and all their starts. Otherwise a late answer could be taken for the answer to
-	// another barrier.
+	// FirstRead seeds the read barrier IDs: the first one is FirstRead+1. The IDs must be unique
+	// among all members and all their starts. Otherwise a late answer could be taken for the
+	// answer to another barrier.
 	FirstRead uint64
 	// Connected, if set, reports whether this member is connected with another. Proposals for a
 	// leader wait for the connection, up to half of RequestTicks, because earlier messages may
@@ -38,8 +38,9 @@ type Config struct {
 	// of its term. If it is the only member, the call may come later. It may run on the
 	// goroutine of a stage, and does not block.
 	OnBecomeLeader func(term uint64)
-	// Retained, if set, returns the last entry that may be deleted from the log on disk, besides
-	// what the state needs. It is called on the loop's goroutine and does not block.
+	// Retained, if set, returns the last entry that may be deleted from the log on disk. Entries
+	// that the state needs are kept regardless. It is called on the loop's goroutine and does not
+	// block.
 	Retained func() uint64
 	// SlowAppend is how long an append may take before a leader transfers its leadership; 0
 	// disables that.
@@ -72,10 +73,10 @@ type State interface {
 	// never runs at the same time as Apply. An error means that this member cannot continue.
 	Sweep() (more bool, err error)
 	// Checkpoint makes a copy of the state on disk for a follower that has fallen behind, and
-	// returns up to which entry it goes. It runs on a goroutine of its own, at the same time as
-	// all else, and may take long.
+	// returns the position of the last entry in it. It runs on a goroutine of its own, at the
+	// same time as all else, and may take long.
 	Checkpoint() (*raftpb.SnapshotMetadata, error)
-	// Discard deletes the copy that goes up to an entry.
+	// Discard deletes the copy that was made at index.
 	Discard(index uint64)
 	// Install replaces the state by the one that came with a snapshot, on disk and for all
 	// readers, completely or not at all. Only Checkpoint, Discard and Drop may run at the same

@@ -28,7 +28,7 @@ type Core struct {
 	// The owner uses the fields from here on.
 	in        batch
 	now       int64  // ticks so far
-	startedAt uint64 // commit index at start: clients are served from it on
+	startedAt uint64 // commit index at start: clients are served once it is applied
 	served    bool
 
 	held     []proposal // not accepted by raft: there is no leader, or it is changing
@@ -45,7 +45,7 @@ type Core struct {
 	offered  []*raftpb.SnapshotMetadata // snapshots that were given to raft
 	copy     checkpoint
 
-	removal     *removal // not answered yet
+	removal     *removal // the request that removed this member, until it is answered
 	removedAt   int64    // tick at which the member was removed, or learned of it
 	saidStaying bool
 
@@ -54,13 +54,13 @@ type Core struct {
 	flushedAt uint64 // appends.written at the last flush of the store
 	prepareAt int64  // tick before which no segment is prepared
 
-	// The owner of the apply stage uses these two, and that of the append stage the third.
+	// The apply stage owns tookOver and applyFailed; the append stage owns appendFailed.
 	tookOver     uint64 // the term in which OnBecomeLeader was called
 	applyFailed  error  // nothing is applied after it
 	appendFailed error  // nothing is written to the log after it
 
 	// Shared by the loop and its stages.
-	releasable    atomic.Uint64 // entries that the log may delete; 0 for no news
+	releasable    atomic.Uint64 // last entry that the log may delete; reset to 0 by release
 	prepareFailed atomic.Bool
 }
 
@@ -86,8 +86,8 @@ func (r *Core) Turn() error {
 	}
 }
 
-// turnOnce does the same as Turn for the present contents of the inbox. It reports whether more
-// has come meanwhile.
+// turnOnce does the same as Turn for at most two batches from the inbox. It reports whether more
+// work may be pending.
 func (r *Core) turnOnce() (more bool, err error) {
 	for range 2 {
 		for more = true; more; {
@@ -133,9 +133,9 @@ func (r *Core) work() (bool, error) {
 		r.reads.answered(a)
 	}
 	tasks, sync := r.appends.gather(before)
-	// If there is both to do, the disk works while the entries are applied here. A configuration
-	// change is applied when its commit is on disk: a removed member may be gone for ever then,
-	// and no other member may know of the commit.
+	// If there are both appends and applies, the append goroutine writes while the entries are
+	// applied here. A configuration change is applied only after its commit is on disk: the
+	// removed member may then be gone for ever, and possibly no other member knows of the commit.
 	handOver := len(tasks) > 0 && (r.appends.running > 0 || sync && (!r.stages.InPlace() || r.appends.lastSync > slowSync || len(out.Applies) > 0))
 	if handOver {
 		r.appends.handOver(tasks, r.c.Now())

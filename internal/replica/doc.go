@@ -11,8 +11,8 @@
 //
 // Each stage is a plain function and has one owner at a time. The loop runs a stage in place if
 // the stage is idle and nothing else could run meanwhile. Otherwise the goroutine of the stage
-// runs it. A change of goroutines costs a wake-up on an idle machine, and gains overlap on a
-// busy one.
+// runs it. A handoff to another goroutine costs a wake-up on an idle machine, and gains overlap
+// on a busy one.
 //
 // A failed sync ends the member. Nothing is acknowledged after it, and it is not repeated,
 // because the page cache may have dropped the data. A panic in a turn ends the process, on

@@ -40,9 +40,9 @@ type proposal struct {
 	id       uint64
 	data     []byte
 	caller   Caller
-	change   bool         // of the configuration
-	allowed  func() error // of a change: reports whether it is allowed now; nil: always
-	term     uint64       // in which this member must lead to propose it; 0 for any
+	change   bool         // data is a configuration change
+	allowed  func() error // returns an error if the change is not allowed now; may be nil
+	term     uint64       // the term in which this member must lead to propose it; 0 for any
 	deadline int64        // tick of its timeout
 }
 
@@ -61,7 +61,7 @@ type inbox struct {
 		ticks     int
 		now       int64 // ticks so far, as of the loop
 		appended  []*raft.Append
-		took      time.Duration // by the last sync of appended
+		took      time.Duration // duration of the last sync for appended
 		applied   []finished
 		installed bool // the snapshot is installed
 		copied    *copied
@@ -170,7 +170,7 @@ func (b *inbox) tick() {
 	b.kick()
 }
 
-// putAppended returns written tasks and the duration of their sync, or the error that ends the
+// putAppended queues written tasks and the duration of their sync, or the error that ends the
 // member.
 func (b *inbox) putAppended(tasks []*raft.Append, took time.Duration, err error) {
 	b.mu.Lock()

@@ -9,8 +9,8 @@ import (
 )
 
 // wantsProposals reports whether the loop takes proposals from the inbox. While two batches are
-// being written, new proposals gather into a third. While much waits to be applied, they stay
-// in the inbox, which refuses more than its limits.
+// being written, new proposals gather into a third. While the unapplied entries exceed
+// maxLogBytes, or proposals are held, new ones stay in the inbox, which is bounded.
 func (r *Core) wantsProposals() bool {
 	if r.appends.running >= 2 || len(r.held) > 0 {
 		return false
@@ -90,9 +90,9 @@ func (r *Core) refused(p proposal) bool {
 	return err != nil
 }
 
-// dropOutdated removes and answers decisions of this member as the leader of an earlier term.
-// The others are offered at once, on the same goroutine, so a leader appends them to its own
-// log in that term.
+// dropOutdated removes and fails proposals of ProposeInTerm if this member no longer leads in
+// their term. The others are offered at once, on the same goroutine, so a leader appends them to
+// its own log in that term.
 func (r *Core) dropOutdated(proposals []proposal) []proposal {
 	if !slices.ContainsFunc(proposals, func(p proposal) bool { return p.term != 0 }) {
 		return proposals

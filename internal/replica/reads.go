@@ -13,9 +13,9 @@ import (
 //
 // The loop owns it.
 type reads struct {
-	waiting []reader  // for the next round
-	round   []reader  // for the answer to roundID
-	roundID uint64    // of the last round; unique among all members and their starts
+	waiting []reader  // readers that wait for the next round
+	round   []reader  // readers that wait for the answer to roundID
+	roundID uint64    // ID of the last round; unique among all members and their starts
 	retryAt int64     // tick at which the round times out
 	barred  []barrier // waiting for an index to be applied, ascending
 	slow    uint64    // rounds that timed out
@@ -90,7 +90,7 @@ func (r *reads) tick(now int64) {
 		r.slow++
 	}
 	r.waiting = r.expire(r.waiting, now)
-	// Their index may never be applied: this member was removed, or is cut off.
+	// A barrier's index may never be applied: this member was removed, or is cut off.
 	for i := range r.barred {
 		r.barred[i].readers = r.expire(r.barred[i].readers, now)
 	}

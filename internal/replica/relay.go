@@ -5,11 +5,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Followers forward their proposals to the leader, once. Raft drops them if the leader is
-// transferring its leadership, or has just lost it. Their clients would wait for a timeout, as
-// a follower cannot know that a proposal was dropped. So they are kept here until this
-// member leads again, or can forward them to the next leader. A dropped proposal is in no log, so
-// none is logged twice.
+// Followers forward their proposals to the leader and never resend them. Raft drops them if the
+// leader is transferring its leadership, or has just lost it. Their clients would wait for a
+// timeout, as a follower cannot know that a proposal was dropped. So they are kept here until
+// this member leads again, or can forward them to the next leader. A dropped proposal is in no
+// log, so none is logged twice.
 
 // maxRelayedBytes limits the proposals that are kept. Above it they are dropped.
 const maxRelayedBytes = 16 << 20

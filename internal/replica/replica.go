@@ -69,11 +69,11 @@ func (r *Replica) TransferToBest() { r.core.TransferToBest() }
 // Read calls Core.Read.
 func (r *Replica) Read(c Caller) error { return r.core.Read(c) }
 
-// Deliver processes a message from another member, as Core.Receive does. If the loop sleeps,
-// the calling goroutine runs the turn itself, including a write to the log and its sync. It
-// would otherwise be idle, and a change of goroutines costs a good part of the time of one
-// write. It leaves to the loop what has arrived meanwhile, because under load there is always
-// more, and the caller must read the next message.
+// Deliver processes a message from another member, as Core.Receive does. If the loop sleeps, the
+// calling goroutine runs the turn itself, including a write to the log and its sync. It would
+// otherwise be idle, and a handoff to another goroutine adds noticeably to the latency of a
+// write. Later input is left to the loop, because under load there is always more, and the caller
+// must read the next message.
 func (r *Replica) Deliver(m *raftpb.Message) error {
 	if err := r.core.Receive(m); err != nil {
 		return err
@@ -142,8 +142,8 @@ func (r *Replica) Serving() <-chan struct{} { return r.core.Serving() }
 // Done is closed when the Replica has ended, by Close or by itself.
 func (r *Replica) Done() <-chan struct{} { return r.done }
 
-// Err returns the reason why a Replica ended by itself, once Done is closed. It is nil after
-// Close.
+// Err returns the reason why a Replica ended by itself, once Done is closed. If Close ended it,
+// Err returns the error of Core.Finish, if any.
 func (r *Replica) Err() error {
 	select {
 	case <-r.done:
@@ -154,8 +154,8 @@ func (r *Replica) Err() error {
 }
 
 // Close stops the Replica, answers waiting requests with errs.Stopped, and closes the log. The
-// state keeps the applied entries. Close returns the error that has ended the Replica earlier,
-// if any.
+// state keeps the applied entries. Close returns the error that has ended the Replica earlier, or
+// else that of Core.Finish.
 func (r *Replica) Close() error {
 	r.once.Do(func() { close(r.stop) })
 	<-r.done
@@ -221,7 +221,7 @@ func (r *Replica) routineApply() {
 	}
 }
 
-// goroutines is a Replica as the Stages of its Core.
+// goroutines implements Stages for the Core of a Replica.
 type goroutines Replica
 
 // InPlace implements Stages.

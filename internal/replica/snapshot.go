@@ -120,7 +120,7 @@ func (r *Core) installed() error {
 // checkpoint is the copy of the state for a follower.
 type checkpoint struct {
 	making  bool
-	index   uint64 // 0 for none
+	index   uint64 // last entry in the copy; 0 for no copy
 	offered int64  // tick at which it was offered
 	pause   int64  // tick before which no other copy is made
 	wait    int64  // ticks of the last pause; 0 after a success

@@ -55,7 +55,7 @@ func (r *Core) publish() {
 		s.LeaderChanges = old.LeaderChanges
 	}
 	if old != nil && (old.Leader != s.Leader || old.Term != s.Term) {
-		// The member that was asked does not lead any more.
+		// The leader or the term has changed: retry held proposals and the pending read round.
 		r.offerAt = true
 		if s.Leader != 0 {
 			r.ledSince = r.now

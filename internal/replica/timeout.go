@@ -2,7 +2,7 @@ package replica
 
 import "etcd.alt/api/errs"
 
-// timeout is the error of a proposal that was not applied in time for a likely reason.
+// timeout is the error of a proposal that was not applied in time. It names the likely cause.
 // errors.Is also matches it with errs.Timeout.
 type timeout struct{ why *errs.Error }
 

@@ -25,7 +25,7 @@ const (
 	// kept for the receiver.
 	pinnedBytes = 512 << 20
 	// maxLogBytes limits the unapplied entries in memory: above it no more proposals are
-	// accepted. It is two batches below the limit at which raft drops proposals.
+	// accepted. It is four batches (maxBatchBytes) below the limit at which raft drops proposals.
 	maxLogBytes = 48 << 20
 	// prepareRetryTicks is the pause after a segment could not be prepared, so that a full disk
 	// is not filled again ten times a second.
@@ -51,7 +51,8 @@ func (r *Core) upkeep() error {
 	r.trim()
 	r.upkeepCopy(status.IsLeader)
 	durable := r.c.State.Durable()
-	// A flush in this state does not block the loop. A busy store flushes by itself.
+	// Flush does not block the loop if no apply task runs and the store is not busy. A busy store
+	// flushes by itself.
 	behind := applied-durable > unflushedEntries || (applied > durable && r.appends.written-r.flushedAt > unflushedBytes)
 	if behind && r.applying == 0 && !r.c.State.Busy() {
 		r.flushedAt = r.appends.written
@@ -60,7 +61,7 @@ func (r *Core) upkeep() error {
 		}
 	}
 	if r.c.Retained != nil {
-		// The state may have entries that it has not shown to others yet.
+		// The state may have entries that are durable but not published yet.
 		durable = min(durable, applied, r.c.Retained())
 	}
 	r.releasable.Store(r.c.Node.Releasable(durable))

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// The buffers of large messages are used again. As garbage they would cost more than the rest of
-// their call: each garbage collection visits the whole index of a member.
+// The buffers of large messages are pooled. Collecting them would cost more than the rest of
+// their call, because each garbage collection scans the member's whole index.
 
 // Buffers have sizes from 16 KiB to 4 MiB, as powers of two. Smaller and larger ones are not kept.
 const (
@@ -17,14 +17,15 @@ const (
 
 var buffers [mostBuffer - leastBuffer + 1]sync.Pool // of *[]byte, by size
 
-// bufferSize returns the power of two for n bytes. ok is false if buffers of this size are not kept.
+// bufferSize returns the exponent of the smallest power of two that holds n bytes. ok is false if
+// buffers of this size are not kept.
 func bufferSize(n int) (size int, ok bool) {
 	size = bits.Len(uint(n - 1))
 	return size, size >= leastBuffer && size <= mostBuffer
 }
 
-// takeBuffer returns an empty buffer with room for n bytes. The bytes in that room can be those of
-// another message.
+// takeBuffer returns an empty buffer with room for n bytes. It is not zeroed, and may hold bytes
+// of an earlier message.
 func takeBuffer(n int) []byte {
 	size, ok := bufferSize(n)
 	if !ok {
@@ -44,7 +45,8 @@ func giveBuffer(b []byte) {
 	}
 }
 
-// extend appends p to b, and owns b. The result has less than twice as much room as it needs.
+// extend appends p to b, and takes ownership of b. A pooled result has a capacity of less than
+// twice its length.
 func extend(b, p []byte) []byte {
 	if n := len(b) + len(p); n > cap(b) {
 		if _, ok := bufferSize(n); ok {

@@ -19,7 +19,7 @@ type Call struct {
 	id       uint32
 	m        *method // nil for a web request
 	h        *headers
-	own      headers // h, if the header block was not in the cache
+	own      headers // storage for h if the header block is not cacheable
 	deadline int64   // on the clock of Server.now; 0 for none
 	began    int64   // when the engine began to process the input that has this call
 	started  int64   // when its inline handler started
@@ -28,7 +28,7 @@ type Call struct {
 	asm      assembler
 	payload  []byte
 	kept     bool
-	whole    bool // kept with its payload
+	whole    bool // KeepPayload was called
 	begun    bool // its inline handler ran, or is queued
 	inFrame  bool // payload is in the buffer of the frame
 	userData any
@@ -154,7 +154,7 @@ func (call *Call) RetainedBytes() int {
 	const itself = 1 << 10
 	n := itself + len(call.payload)
 	if call.h.userCache == nil {
-		n += 2 * call.h.size // the texts, and the references to them
+		n += 2 * call.h.size // the strings and their headers
 	}
 	return n
 }
@@ -188,8 +188,8 @@ func (call *Call) Deadline() (time.Time, bool) {
 	return call.conn.s.epoch.Add(time.Duration(call.deadline)), true
 }
 
-// Context returns a context that ends with the call. It is created at the first request. An
-// inline handler may use it only if the call is kept.
+// Context returns a context that ends with the call. It is created on first use. An inline
+// handler may use it only if the call is kept.
 func (call *Call) Context() context.Context {
 	call.conn.mu.Lock()
 	defer call.conn.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 )
 
 // Conn is an HTTP/2 connection. Handlers get it from Call.Conn: it has the addresses, the TLS
-// state and a value of theirs.
+// state and the value from Options.NewState.
 type Conn struct {
 	s     *Server
 	nc    net.Conn             // nil if local is set
@@ -45,7 +45,7 @@ type Conn struct {
 	gotPreface bool        // the client's first SETTINGS arrived
 	control    bucket
 	resets     bucket
-	mayReset   int64 // opened streams minus resets of the client
+	mayReset   int64 // streams that the client opened, minus the resets that it sent
 	pings      pingPolice
 
 	lastRead atomic.Int64
@@ -63,7 +63,7 @@ type Conn struct {
 		rooms     rooms
 
 		dead    bool  // nothing is read or written any more
-		err     error // the reason
+		err     error // why the connection ended
 		closing bool  // the last GOAWAY was written: flush and end
 		kicked  bool  // a read was interrupted on purpose
 		kickOn  bool  // interrupt the read when there is room for held calls
@@ -102,7 +102,8 @@ func (c *Conn) LocalAddr() net.Addr {
 // TLS returns the state of the handshake, nil on a plain connection.
 func (c *Conn) TLS() *tls.ConnectionState { return c.tls }
 
-// State returns the value that Options.NewState has created for this connection, nil without.
+// State returns the value that Options.NewState has created for this connection, or nil if
+// NewState is not set.
 func (c *Conn) State() any { return c.state }
 
 // longAgo is a read deadline that interrupts a blocked read.
@@ -239,7 +240,8 @@ func (c *Conn) kickLocked() {
 	}
 }
 
-// woken reports whether kickLocked has interrupted a read that timed out.
+// woken reports whether a read timeout was caused by kickLocked, and restores the read deadline
+// if so.
 func (c *Conn) woken() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -40,7 +40,7 @@ func (c *Conn) recycle(call *Call) {
 }
 
 // onRequest opens a call for a header block, or ends the request of an open call (trailers).
-// fresh has the headers h, unless h came from the cache.
+// fresh is an unused Call for the request, or nil if h came from the cache.
 func (c *Conn) onRequest(fresh *Call, h *headers) error {
 	id, end := c.block.id, c.block.endStream
 	if id%2 == 0 {
@@ -279,7 +279,7 @@ func (c *Conn) unaryData(call *Call, data []byte, end, room bool) {
 // twoMessages is the status for a second message of an inline method.
 var twoMessages = status.New(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC")
 
-// moreData handles DATA of a call that has got its message.
+// moreData handles DATA that arrives after a call's request message.
 func (c *Conn) moreData(call *Call, data []byte) {
 	if len(data) > 0 {
 		c.mu.Lock()
@@ -331,8 +331,8 @@ func (c *Conn) endUnary(call *Call) {
 	}
 }
 
-// ready runs a complete call, or queues it: if earlier handlers have used up the time until the
-// next frames must be read, or if too many replies wait.
+// ready runs a complete call, or queues it if other calls are queued, InlineBudget is used up, or
+// too many replies wait.
 func (c *Conn) ready(call *Call, bytes int64, room bool) {
 	call.begun, call.owed = true, bytes
 	if len(c.held) == 0 && room {
@@ -350,7 +350,7 @@ func (c *Conn) ready(call *Call, bytes int64, room bool) {
 	}
 }
 
-// fewHeld is the least number of waiting calls at which ended ones are searched for.
+// fewHeld is the minimum growth of Conn.held between two sweeps for ended calls.
 const fewHeld = 1024
 
 // sweepHeld removes calls that have ended before their turn.

@@ -10,8 +10,8 @@
 //     of the connection. One write sends them when all input so far has been handled.
 //   - Call is one RPC. An inline handler answers it before it returns, or keeps it
 //     (Keep) and answers later on any goroutine.
-//   - Stream is a Call whose handler has a goroutine of its own, with Recv and Send
-//     under flow control. Slow unary calls use it, too.
+//   - Stream is a Call that is handled on its own goroutine, with Recv and Send under flow
+//     control. Slow unary calls use it, too.
 //   - LocalCall is a call from inside the process, for an HTTP request. Its handler
 //     cannot distinguish it from a call over the network.
 //   - Batch has calls that another goroutine answers together. It flushes each
@@ -37,16 +37,16 @@
 //
 // # Locks
 //
-// Each connection has one lock, Conn.mu. Functions named …Locked need it. Handlers and
-// callbacks run without it, with two exceptions: the marshalling of a small reply, and the
-// callbacks of ReserveReply, which must only pass work on. Server.mu is never taken while
-// Conn.mu is held. Conn.webTurn is taken before Conn.mu, and held while one inline method runs
-// for a web request.
+// Each connection has one lock, Conn.mu. Functions named …Locked need it. Handlers and callbacks
+// run without it, except for the marshalling of a small reply, Options.Ended, Slow and Trace, and
+// the callbacks of ReserveReply and Writable. These must not block or call the engine. Server.mu
+// is never taken while Conn.mu is held. Conn.webTurn is taken before Conn.mu, and held while one
+// inline method runs for a web request.
 //
 // # Why not grpc-go
 //
-// A get costs 1.9 µs of processor time here, and a call that does nothing 20 µs with grpc-go.
-// To replace this package by grpc-go, register Server's methods as grpc.ServiceDesc with a
-// codec for Message. A unary handler then has to wait for Reply, and Stream needs a queue of
-// its own for Offer and Writable.
+// A get costs 1.9 µs of processor time here. With grpc-go, a call that does nothing costs 20 µs.
+// To replace this package by grpc-go, register Server's methods as grpc.ServiceDesc with a codec
+// for Message. A unary handler then has to wait for Reply, and Stream needs a queue of its own
+// for Offer and Writable.
 package rpc

@@ -42,12 +42,13 @@ func (r *ring) sweep() {
 	r.head = 0
 }
 
-// fewGone is how many ended calls may remain in a queue. If there are more, they may be at most
-// half of it. Otherwise a client that closes its window and cancels its calls could fill the
-// memory.
+// fewGone bounds the ended calls in a queue: they are swept out when they exceed both fewGone and
+// half of the queue. Otherwise a client that closes its window and cancels its calls could fill
+// the memory.
 const fewGone = 64
 
-// leaveRingsLocked is called for a call that has ended.
+// leaveRingsLocked counts a call that ended while in a ring, and sweeps the rings if there are
+// too many.
 func (o *outbox) leaveRingsLocked() {
 	if o.gone++; o.gone > max(fewGone, (o.small.len()+o.bulk.len())/2) {
 		o.small.sweep()
@@ -108,10 +109,10 @@ func (c *Conn) dropQueueLocked(call *Call) {
 	call.queue, call.queueOff = nil, 0
 }
 
-// nextTurnLocked selects the call whose DATA is sent next. Small and bulk calls alternate, and
-// each kind is in order. Bulk calls leave connReserve of the client's connection window to the
-// others, so that a watch event never waits for a large reply. allow is how much of the
-// connection window may be used. call is nil if none can send.
+// nextTurnLocked selects the call that sends DATA next. Small and bulk calls alternate, and each
+// kind is in order. Bulk calls leave connReserve of the client's connection window to the others,
+// so that a watch event never waits for a large reply. allow is how much of the connection window
+// may be used. call is nil if none can send.
 func (c *Conn) nextTurnLocked() (call *Call, allow int64) {
 	o := &c.mu.out
 	for !o.small.empty() && o.small.first().bulk { // its queue has grown since it was added
@@ -133,7 +134,7 @@ func (c *Conn) nextTurnLocked() (call *Call, allow int64) {
 	}
 	if !o.bulk.empty() && o.window > 0 && o.stalledAt == 0 {
 		// Only the reserve blocks bulk calls. Some clients open their window again only when it
-		// is used up, so this must not last.
+		// is used up, so the reserve is released after reserveStall.
 		o.stalledAt = c.s.now()
 		c.wakeAtLocked(o.stalledAt + int64(reserveStall))
 	}
@@ -274,7 +275,7 @@ type inbound struct {
 	waiting []*Call
 	gone    int // about how many calls in waiting have ended
 
-	resets [64]uint32 // the last streams that were reset: late frames for them are no fault
+	resets [64]uint32 // the last streams that were reset: late frames for them are not an error
 	nreset int
 }
 
@@ -309,7 +310,7 @@ func (c *Conn) creditLocked(n int64) {
 }
 
 // creditStreamLocked opens the stream's window again, up to its initial size less the unhandled
-// bytes, if that is worth a frame.
+// bytes, once the increment is at least half of the initial size.
 func (c *Conn) creditStreamLocked(call *Call) {
 	if c.local != nil {
 		return
@@ -326,7 +327,7 @@ func (c *Conn) creditStreamLocked(call *Call) {
 // partialLocked counts n bytes of an incomplete message. The connection is credited at once, so
 // that large messages that arrive together cannot use up its window and block each other.
 // PartialBytes limits them. partialLocked returns false if the limit is exceeded, but a message
-// whose bytes were granted may always end.
+// that got its window from grantLocked may always complete.
 func (c *Conn) partialLocked(call *Call, n int64) bool {
 	in := &c.mu.in
 	in.partial += n
@@ -335,8 +336,8 @@ func (c *Conn) partialLocked(call *Call, n int64) bool {
 	return call.granted > 0 || in.partial <= int64(c.s.limits.PartialBytes)
 }
 
-// completeLocked ends the count of an incomplete message. Its bytes are credited again when it
-// is handled.
+// completeLocked stops counting a message against PartialBytes, and takes back its early credit.
+// Its bytes are credited again when it is handled.
 func (c *Conn) completeLocked(call *Call) {
 	in := &c.mu.in
 	in.partial -= call.early
@@ -380,7 +381,7 @@ func (c *Conn) grantNextLocked() {
 	}
 }
 
-// ungrantLocked returns a call's grant, for the next call.
+// ungrantLocked releases a call's window grant, so that waiting calls can get theirs.
 func (c *Conn) ungrantLocked(call *Call) {
 	if in := &c.mu.in; call.wants > 0 {
 		call.wants = 0

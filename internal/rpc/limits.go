@@ -26,15 +26,16 @@ type Limits struct {
 	// ControlBurst and ControlRate limit frames without payload: SETTINGS, PING, PRIORITY,
 	// WINDOW_UPDATE, empty DATA, CONTINUATION, unknown types, frames for closed streams. Each
 	// takes a token from a bucket of ControlBurst that gains ControlRate per second. Every
-	// handled call or DATA frame returns some, so only a flood empties the bucket. The
-	// connection then ends with ENHANCE_YOUR_CALM. The defaults are 10,000 and 1,000.
+	// handled call or stream message returns two, and sent DATA allows some PING and
+	// WINDOW_UPDATE frames for free, so only a flood empties the bucket. The connection then ends
+	// with ENHANCE_YOUR_CALM. The defaults are 10,000 and 1,000.
 	ControlBurst, ControlRate int
 	// ResetBurst and ResetRate limit streams that the client cancels within youngCall of their
 	// beginning and without an answer (rapid reset): one token each, and one back for each
-	// answered call. The defaults are 1,000 and 200.
+	// handled call or stream message. The defaults are 1,000 and 200.
 	ResetBurst, ResetRate int
-	// ControlBytes limits the control frames (acknowledgements, resets) that wait for a client
-	// that sends but does not read. The default is 64 KiB.
+	// ControlBytes limits the control frames (PING acknowledgements, WINDOW_UPDATE) that wait for
+	// a client that sends but does not read. The default is 64 KiB.
 	ControlBytes int
 	// HandshakeTimeout is the time from accept to the first SETTINGS frame, including the TLS
 	// handshake; for HTTP/1.1, to the end of each request's header. The default is 10 s.
@@ -58,13 +59,13 @@ type Limits struct {
 	// ConnWindow is the receive window of a connection: request bytes received and not yet
 	// handled. The default is 4 MiB.
 	ConnWindow int
-	// StreamWindow is the initial receive window of a stream. It is extended only for a message
-	// whose prefix was accepted. The default is 64 KiB.
+	// StreamWindow is the initial receive window of a stream. It is extended only after the
+	// length prefix of a message was accepted. The default is 64 KiB.
 	StreamWindow int
-	// PartialBytes limits the bytes of incomplete messages per connection. The call that
-	// exceeds it fails with ResourceExhausted. Up to half of it is granted beyond StreamWindow
-	// at a time, or one message, which may always end. The default is 64 MiB: 1,000 large
-	// requests that arrive together.
+	// PartialBytes limits the bytes of incomplete messages per connection. The call that exceeds
+	// it fails with ResourceExhausted. Window grants beyond StreamWindow total at most half of
+	// it, unless a single message needs more. A message with a grant may always complete. The
+	// default is 64 MiB: 1,000 large requests that arrive together.
 	PartialBytes int
 	// PingInterval is the least time between a client's PINGs while a stream is open and
 	// nothing is sent to it. PingIdleInterval is the same without an open stream. The third
@@ -81,7 +82,7 @@ type Limits struct {
 // on them.
 const (
 	maxFrame      = 16384     // for received and sent frames
-	connReserve   = 16384     // of a client's connection window, never used by bulk replies
+	connReserve   = 16384     // connection window that bulk replies leave free; see reserveStall
 	bulkSize      = 16384     // a longer queue is bulk
 	outTarget     = 64 << 10  // queued DATA is moved to the output buffer up to this size
 	firstBuffer   = 4 << 10   // the read buffer of a connection without input yet

@@ -173,8 +173,8 @@ func (l *LocalCall) CloseSend() {
 	}
 }
 
-// runInline runs an inline method. If the request came over HTTP/2, it waits for its turn
-// there. It returns false if the call had ended before.
+// runInline runs an inline method. If the request came over HTTP/2, it waits for its turn on that
+// connection (see takeTurn). It returns false if the call had ended before.
 func (l *LocalCall) runInline() bool {
 	c, call := l.c, l.call
 	if request := c.local.request; request != nil {

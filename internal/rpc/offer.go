@@ -38,8 +38,8 @@ func (s *Stream) Offer(messages []byte, n, budget int) bool {
 }
 
 // writeNowLocked writes frames directly into the output buffer, as long as the stream's queue is
-// empty and the windows and the buffer have room. It returns the rest. More than a small message
-// leaves connReserve of the connection's window to other calls.
+// empty and the windows and the buffer have room. It returns the rest. If b is longer than
+// bulkSize, it leaves connReserve of the connection's window to other calls.
 func (call *Call) writeNowLocked(b []byte) (rest []byte) {
 	o, reserve := &call.conn.mu.out, int64(0)
 	if len(b) > bulkSize {
@@ -83,7 +83,8 @@ func (s *Stream) Writable(below int, ready func()) bool {
 	return false
 }
 
-// tellRoomLocked calls the callbacks with a true condition.
+// tellRoomLocked calls the callbacks of Writable if the queue has shrunk to their threshold or
+// the call has ended.
 func (call *Call) tellRoomLocked() {
 	kept := call.waits[:0]
 	for _, w := range call.waits {

@@ -37,7 +37,7 @@ func (b *bucket) take(s *Server) bool {
 
 func (b *bucket) give(n int64) { b.tokens = min(b.tokens+n, b.burst) }
 
-// flood counts a frame without payload.
+// flood charges a token for a frame without payload, and returns an error if none is left.
 func (c *Conn) flood() error {
 	if !c.control.take(c.s) {
 		return calmDown("too_many_control_frames")
@@ -91,7 +91,8 @@ func (c *Conn) onPing(f *http2.PingFrame) error {
 	}
 	c.mu.out.ctl = appendPing(c.mu.out.ctl, true, f.Data)
 	ok := c.controlLocked()
-	// Clients send a PING after received DATA to measure the bandwidth. That is no fault.
+	// Clients send a PING after received DATA to measure the bandwidth. Such a PING is not a
+	// strike.
 	wrote := c.mu.out.wrote
 	c.mu.out.wrote = false
 	idle := len(c.mu.calls) == 0

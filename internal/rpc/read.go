@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// errDead means that dieLocked has ended the connection, which has the reason.
+// errDead means that dieLocked has ended the connection; Conn.mu.err has the reason.
 var errDead = errors.New("rpc: connection closed")
 
 // greeting returns the first frames of the server: its SETTINGS, and a larger window.
@@ -200,7 +200,7 @@ func (c *Conn) onSettings(f *http2.SettingsFrame) error {
 	if err != nil {
 		return err
 	}
-	// After the earlier output, which was measured with the old windows.
+	// The acknowledgement must follow the earlier output, which was sized for the old windows.
 	o.out = appendFrameHeader(o.out, 0, http2.FrameSettings, http2.FlagSettingsAck, 0)
 	if !c.gotPreface {
 		c.gotPreface = true
@@ -413,8 +413,8 @@ type blockCache struct {
 	next int
 }
 
-// cacheable parses the fields of the block. It returns false for everything that it does not
-// know.
+// cacheable reports whether a block is short and leaves HPACK's table unchanged. It returns false
+// for encodings that it does not parse.
 func (b *blockCache) cacheable(raw []byte) bool {
 	if len(raw) > 256 {
 		return false
@@ -490,7 +490,7 @@ type feedState int
 
 const (
 	feedMore    feedState = iota // the message is not complete
-	feedDone                     // the message is complete; flag and buf are valid
+	feedDone                     // the message is complete; prefix and buf are valid
 	feedTooBig                   // the size in the prefix is above max
 	feedBadFlag                  // the first byte is neither 0 nor 1
 )

@@ -58,7 +58,8 @@ func (c *Conn) madeLocked(call *Call) {
 	}
 }
 
-// leaveRoomsLocked is called for a call that has ended.
+// leaveRoomsLocked releases the reservation of an ended call, or its place among the waiting
+// calls.
 func (c *Conn) leaveRoomsLocked(call *Call) {
 	r := &c.mu.rooms
 	if call.waitsForRoom {

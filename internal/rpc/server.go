@@ -55,10 +55,10 @@ type Options struct {
 	// It must not block.
 	OnBurstHandled func()
 	// NewState, if set, creates the value that Conn.State returns. It is called once per HTTP/2
-	// connection, before the first call.
+	// connection, before the first call, and once per LocalCall.
 	NewState func(*Conn) any
-	// Ended, if set, is called at the end of every call with a mark. It is called under locks:
-	// it must not block or call the engine.
+	// Ended, if set, is called at the end of every call that has user data; mark is the value
+	// passed to SetUserData. It is called under locks: it must not block or call the engine.
 	Ended func(path string, mark any, code codes.Code)
 	// Latency enables MethodStats.Took. It costs one reading of the clock per call.
 	Latency bool

@@ -92,7 +92,8 @@ func (w *SizedWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// sentPieceLocked removes the first buffer of the queue, of which all bytes were taken.
+// sentPieceLocked removes the first buffer of the queue once it is fully consumed, and returns it
+// to the pool.
 func (call *Call) sentPieceLocked() {
 	giveBuffer(call.queue[0])
 	call.queue[0] = nil

@@ -27,7 +27,8 @@ func (s *Stream) Path() string { return s.call.h.path }
 // Metadata does the same as Call.Metadata.
 func (s *Stream) Metadata(key string) (string, bool) { return s.call.Metadata(key) }
 
-// SetUserData does the same as Call.SetUserData. The handler must call it first.
+// SetUserData does the same as Call.SetUserData. The handler must call it before another
+// goroutine gets the Stream.
 func (s *Stream) SetUserData(mark any) {
 	s.call.conn.mu.Lock()
 	s.call.userData = mark
@@ -49,7 +50,7 @@ func (s *Stream) SetTrailer(fields ...Field) { s.trailer = append(s.trailer, fie
 // inMessage is a message that waits for Recv.
 type inMessage struct {
 	data       []byte
-	bytes      int64 // its bytes in the windows
+	bytes      int64 // its size for flow control
 	compressed bool
 }
 

@@ -109,9 +109,9 @@ var (
 	drainPing     = [8]byte{'d', 'r', 'a', 'i', 'n', 0, 0, 0}
 )
 
-// Draining has two steps, so that calls are served that the client sent before it knew of the
-// drain. The first is GOAWAY with the highest ID, and a PING. After its answer comes GOAWAY with
-// the last ID seen. The connection ends with its last call.
+// Draining has two steps, so that calls already in flight are still served. First the server
+// sends GOAWAY with the highest possible stream ID, and a PING. After the acknowledgement, or
+// after drainWait, it sends GOAWAY with the last ID seen. The connection ends with its last call.
 type drainPhase int
 
 const (

@@ -57,7 +57,7 @@ func (s *Server) handshake(nc net.Conn, br *bufio.Reader) (protocol, *tls.Connec
 		if err != nil {
 			return protoNone, state
 		}
-		// Only the first bytes of an HTTP/1 method can match the preface.
+		// An HTTP/1 request differs from the preface within its first few bytes.
 		if string(b) != http2.ClientPreface[:n] {
 			spoken := protoNone
 			if b[0] >= ' ' { // TLS on a plain URL, for example, has no line to wait for
@@ -120,7 +120,8 @@ func newWebServer(s *Server, h http.Handler) *webServer {
 	return w
 }
 
-// routineH1 serves the connections of hand. It ends after close or drain.
+// routineH1 serves the HTTP/1.1 connections that webServer.hand passes to it. It ends after close
+// or drain.
 func (w *webServer) routineH1() {
 	defer w.s.wg.Done()
 	w.h1.Serve(w)
@@ -312,8 +313,8 @@ func (c *Conn) webData(call *Call, data []byte, end bool) {
 	call.recvable.Signal()
 }
 
-// keepBodyLocked queues a piece of the body for its reader. It joins small pieces, so that a
-// byte does not need much more memory than a byte.
+// keepBodyLocked queues a piece of the body for its reader. It joins small pieces, so that tiny
+// DATA frames do not multiply the memory used.
 func (call *Call) keepBodyLocked(data []byte) {
 	if n := len(call.inbox); n > 0 {
 		if last := &call.inbox[n-1]; len(last.data)+len(data) <= maxFrame {
@@ -360,7 +361,7 @@ type webWriter struct {
 	head   bool
 	status int    // 0 if WriteHeader was not called
 	sent   bool   // the header block was written
-	buf    []byte // the body before that
+	buf    []byte // body bytes that are not queued yet
 }
 
 const webBuffer = 4 << 10 // a smaller body gets a content-length automatically
@@ -385,8 +386,8 @@ func (w *webWriter) Write(p []byte) (int, error) {
 	}
 	n := 0
 	if !w.sent {
-		// At most one piece, even if everything was passed at once: the rest waits for the
-		// client in its turn.
+		// Buffer at most one frame, however large p is. The loop below sends the rest under flow
+		// control.
 		n = min(len(p), maxFrame-len(w.buf))
 		if w.buf = append(w.buf, p[:n]...); len(w.buf) <= webBuffer {
 			return n, nil

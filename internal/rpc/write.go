@@ -16,7 +16,7 @@ type outbox struct {
 	blocked bool   // only the writer may use the socket until everything is sent
 	running bool   // routineWrite was started
 	large   int64  // when to check whether out and buf are still used; 0 for never
-	busy    bool   // they were used since the last check
+	busy    bool   // a write exceeded quietBuffer since the last check
 
 	window       int64 // free bytes in the client's connection window
 	streamWindow int64 // the client's initial window of a stream
@@ -30,7 +30,7 @@ type outbox struct {
 	stalledAt   int64 // since when only the reserve blocks bulk; 0 if it does not
 	reserveOff  bool  // the reserve is released until the next WINDOW_UPDATE
 	wrote       bool  // HEADERS or DATA were sent since the client's last PING
-	answers     int   // WINDOW_UPDATE and PING frames that the client may send for DATA
+	answers     int   // WINDOW_UPDATE and PING frames that the client may send without a token
 }
 
 func newOutbox() outbox {

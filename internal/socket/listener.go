@@ -2,10 +2,10 @@ package socket
 
 import "net"
 
-// listener gives out connections that use their Socket.
+// listener applies Wrap to accepted connections.
 type listener struct{ net.Listener }
 
-// Listener returns a listener whose TCP connections use their Socket.
+// Listener returns a listener that wraps its TCP connections, so that they read and write through a Socket.
 func Listener(l net.Listener) net.Listener { return listener{l} }
 
 // Accept implements net.Listener.

@@ -44,8 +44,8 @@ func (t *transfer) run(through func(func(uintptr) bool) error, b []byte, waits b
 	return max(t.n, 0), err
 }
 
-// Of returns the socket of a TCP or Unix connection. ok is false for other connections, such as those with TLS, because the socket has
-// other bytes than the connection.
+// Of returns the socket of a TCP or Unix connection. ok is false for other connections, such as those with TLS, because the bytes on the
+// socket differ from those that the connection reads and writes.
 func Of(nc net.Conn) (s *Socket, ok bool) {
 	var sc syscall.Conn
 	switch t := nc.(type) {
