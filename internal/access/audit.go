@@ -21,7 +21,7 @@ import (
 type auditedCall struct {
 	cached *cachedAuth // the result of the access check
 
-	mu     sync.Mutex // a call may end while it is being described
+	mu     sync.Mutex // guards record: the call may end while its handler fills it in
 	record audit.Record
 }
 
@@ -89,7 +89,8 @@ func (m *auditedCall) noteUser(user string) {
 	}
 }
 
-// AuditRequest records the subject of a request. It returns true.
+// AuditRequest adds the keys, lease and names of a request to the call's audit record. It
+// always returns true, for use in conditions.
 func AuditRequest(a CallInfo, r any) bool {
 	if m, ok := a.UserData().(*auditedCall); ok {
 		m.mu.Lock()
@@ -135,8 +136,8 @@ func (g *Guard) finish(r *audit.Record, code codes.Code) {
 	g.c.Audit.Note(*r)
 }
 
-// describeRequest adds the subject of a request to its record, but never values, passwords or
-// tokens.
+// describeRequest adds the keys, lease and names of a request to its record, but never values,
+// passwords or tokens.
 func describeRequest(to *audit.Record, r any) {
 	names := to.AddNames
 	switch r := r.(type) {

@@ -41,7 +41,7 @@ func (g *Guard) canValidate(required methods.Access, v *auth.View, c Credential)
 	return !errors.Is(err, errBehind)
 }
 
-// authorizeUnary returns inline with the access check before it.
+// authorizeUnary wraps inline in the access check.
 func (g *Guard) authorizeUnary(required methods.Access, inline func(*rpc.Call)) func(*rpc.Call) {
 	var enter func(c *rpc.Call, who Credential, caughtUp bool)
 	enter = func(c *rpc.Call, who Credential, caughtUp bool) {
@@ -102,9 +102,9 @@ func (g *Guard) authorizeUnary(required methods.Access, inline func(*rpc.Call)) 
 }
 
 // MaybeStale reports whether a request that was denied with err must be checked again after a
-// barrier. This member may not have applied yet that the user was created or got the
-// permission, or that authentication was disabled. caughtUp means that the check followed a
-// barrier already.
+// barrier. This member may not have applied the entry yet that creates the user, grants the
+// permission or disables authentication. caughtUp means that the check followed a barrier
+// already.
 func (g *Guard) MaybeStale(err error, caughtUp bool) bool {
 	if caughtUp || err == nil {
 		return false
@@ -126,8 +126,8 @@ func (g *Guard) RetryAfterBarrier(ctx context.Context, check func() error) error
 	return check()
 }
 
-// authorizeStream returns stream with the access check before it. The check follows the arrival
-// of the request. A client could otherwise open a call, lose its permission, and then send the
+// authorizeStream wraps stream in the access check. The check runs after the request has
+// arrived. A client could otherwise open a call, lose its permission, and then send the
 // request.
 func (g *Guard) authorizeStream(required methods.Access, path string, stream rpc.StreamHandler) rpc.StreamHandler {
 	refuse := g.c.Status

@@ -7,8 +7,8 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// clock returns the time of calls. The engine reads its monotonic clock for every call, so an
-// addition is enough. The clock follows changes of the time of day within a second.
+// clock derives the wall time of a call from the engine's monotonic clock, which is read for
+// every call anyway. It follows changes of the wall clock within a second.
 type clock struct{ set atomic.Pointer[reading] }
 
 // reading has the values of both clocks at the same moment.

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// certificateScheme marks an authorization between members that names the user of a
-// client certificate, which the leader cannot see. No token has a space.
+// certificateScheme is the prefix of a forwarded authorization that names the user of a client
+// certificate, which the leader cannot see. No valid token contains a space.
 const certificateScheme = "Certificate "
 
 // Authorization returns a credential in the form in which a follower forwards it to the leader:
@@ -16,12 +16,12 @@ func (c Credential) Authorization() string {
 	case c.token == "" && c.name != "":
 		return certificateScheme + url.QueryEscape(c.name)
 	case strings.Contains(c.token, " "):
-		return emptyToken // a client must not name the user of a certificate itself
+		return emptyToken // a client must not be able to forge certificateScheme
 	}
 	return c.token
 }
 
-// Authorized reads the result of Credential.Authorization. It trusts the other member with the
+// Authorized parses the result of Credential.Authorization. It trusts the other member with the
 // name of a user, as raft trusts it with proposals in the name of any user.
 func Authorized(authorization string) Credential {
 	if escaped, ok := strings.CutPrefix(authorization, certificateScheme); ok {

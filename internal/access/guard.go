@@ -1,9 +1,9 @@
 // Package access decides whether a call may be served: whether this member can answer at
 // present, and whether the caller has permission. It also writes the audit log.
 //
-// Package methods has what each method requires. Permissions for keys are checked by the
-// methods themselves, with CallerPermissions. This member may lag behind the cluster. So before
-// a call is denied, the check is repeated after a read barrier.
+// Package methods lists the access that each method requires. Permissions for keys are checked
+// by the methods themselves, with CallerPermissions. This member may lag behind the cluster. So
+// before a call is denied, the check is repeated after a read barrier.
 package access
 
 import (
@@ -52,8 +52,8 @@ type Guard struct {
 // New returns a Guard.
 func New(c Config) *Guard { return &Guard{c: c} }
 
-// Checked returns a method with the checks before it: whether this member can answer at
-// present, and whether the caller has access.
+// Checked wraps the handlers of m in two checks: whether this member can answer at present, and
+// whether the caller has access.
 func (g *Guard) Checked(m rpc.Method) rpc.Method {
 	row := methods.Table[m.Path]
 	learners, required := row.Learner, row.Access

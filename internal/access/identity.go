@@ -39,8 +39,7 @@ type Credential struct {
 	// the present time.
 	now time.Time
 	// lasting is the valid token of a call that may take longer than the token lives, such as a
-	// lock; nil for none. It remains valid when its time is over, but not when it was
-	// withdrawn.
+	// lock; nil for none. It remains valid after its expiry, but not after it is withdrawn.
 	lasting *token.Token
 	// audited is the call's mark for the audit log; nil for none.
 	audited *auditedCall
@@ -124,7 +123,7 @@ type cachedAuth struct {
 func NewConnState(*rpc.Conn) any { return &connState{} }
 
 // errBehind means that this member cannot validate a token yet: the token may belong to a later
-// state. Other callers treat the token as invalid.
+// state. Callers that have already caught up treat the token as invalid.
 var errBehind = errors.New("the token may be of a later state")
 
 // subjectOf returns the user of a call under the auth state v: the zero Subject if auth is
@@ -215,8 +214,8 @@ func (g *Guard) Permissions(v *machine.View, c Credential) (machine.Rights, erro
 	return by, err
 }
 
-// cachedAuthOf returns the token of a call as the access check has found it, for this call or
-// for an earlier one with the same headers. It returns nil if that was in another view.
+// cachedAuthOf returns the token that the access check has validated for this call, or for an
+// earlier one with the same headers. It returns nil unless the token was validated in v.
 func cachedAuthOf(call *rpc.Call, v *auth.View) *cachedAuth {
 	mark := call.UserData()
 	if mark == nil {
@@ -250,8 +249,8 @@ func (g *Guard) CallerPermissions(a CallInfo) (machine.Rights, error) {
 	return by, err
 }
 
-// CheckRoot returns the reason to deny a caller what needs the role root in the published view,
-// or nil.
+// CheckRoot returns an error if auth is enabled and the caller does not have the role root in
+// the published view.
 func (g *Guard) CheckRoot(a CallInfo) error {
 	by, err := g.CallerPermissions(a)
 	if err != nil {
@@ -261,8 +260,8 @@ func (g *Guard) CheckRoot(a CallInfo) error {
 }
 
 // PermissionsAfterBarrier returns the permissions in the published view, for callers that may
-// block. It waits if the token may be newer than that view. The audit log gets the user: when the
-// stream began, this member may not have known it.
+// block. It waits if the token may be newer than that view. It also records the user for the
+// audit log, because this member may not have recognized the token when the stream began.
 func (g *Guard) PermissionsAfterBarrier(ctx context.Context, c Credential) (machine.Rights, error) {
 	v := g.c.View()
 	if _, err := g.subjectOf(v.Auth, c, false); errors.Is(err, errBehind) {

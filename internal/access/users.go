@@ -15,11 +15,12 @@ type Users struct {
 	// Tokens issues and validates tokens. It is set once, before any entry is applied.
 	Tokens token.Provider
 
-	// now is the published auth state, or the one that is about to be published. So no watch
-	// begins with older permissions.
+	// now is the published auth state, or the one that is about to be published, so that no
+	// watch begins with older permissions.
 	now atomic.Pointer[auth.View]
-	// Replayed is the last entry in the log when the member started. It is set before any entry
-	// is applied. Logins up to that entry belong to calls that ended with the previous process.
+	// Replayed is the index of the last entry in the log when the member started. It is set
+	// before any entry is applied. Logins up to that entry belong to calls that ended with the
+	// previous process.
 	Replayed uint64
 
 	mu struct {
@@ -68,7 +69,7 @@ func (u *Users) OnLogins(logins []machine.Login) {
 }
 
 // TokenLogin converts a login for the token provider. The token has the index of the entry
-// before the login. A member must have applied that entry to know the token.
+// before the login. A member recognizes the token once it has applied the login itself.
 func TokenLogin(l *machine.Login) token.Login {
 	return token.Login{User: l.User, Hash: l.Hash, Revision: l.Revision, Draft: l.Token, Index: l.Index - 1}
 }

@@ -16,8 +16,8 @@ type WatchAuth struct {
 	hub *watch.Stream
 
 	mu sync.Mutex
-	// user is the caller's user, and made the auth revision in which that user was created.
-	// user is "" until a check needed it.
+	// user is the caller's user, or "" until a check needs it. made is the auth revision at
+	// which that user was created.
 	user string
 	made uint64
 	// permissions are the user's permissions at the last check.
@@ -43,8 +43,9 @@ func (st *WatchAuth) Close() {
 	u.mu.Unlock()
 }
 
-// Create creates a watcher if the caller may read its keys. refused is the reason of the hub
-// for refusing it; the client has got that reason.
+// Create creates a watcher if the caller may read its keys. If the caller may not, it returns
+// err. If the hub refuses the watcher, it returns refused; the hub has already sent the reason
+// to the client.
 func (st *WatchAuth) Create(r watch.Request) (refused, err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -74,7 +75,7 @@ func (st *WatchAuth) subjectLocked(users *auth.View) (auth.Subject, error) {
 	if u, ok := users.User(by.User); ok {
 		st.user, st.made, st.permissions = u.Name, u.Made, users.Rights(u.Name)
 	} else {
-		st.permissions = nil // auth is disabled; the first state with auth enabled is checked again
+		st.permissions = nil // auth is disabled or the user is unknown; forces a full recheck
 	}
 	return by, nil
 }

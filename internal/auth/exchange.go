@@ -26,7 +26,7 @@ func (u *User) stored() *authpb.User {
 	return &authpb.User{Name: []byte(u.Name), Password: u.Hash, Roles: u.Roles, Options: &authpb.UserAddOptions{NoPassword: u.NoPassword}}
 }
 
-// Restore writes users and roles from another source into a store without any. All passwords
+// Restore writes users and roles from another source into a store that has none. All passwords
 // count as changed at the present auth revision, so that no earlier token is valid.
 func Restore(b *store.Batch, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) error {
 	s := newState()

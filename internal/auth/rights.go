@@ -27,16 +27,16 @@ type Rights struct {
 	roles []*Role
 
 	once sync.Once
-	all  [rights][]span // of all roles; see united
+	all  [rights][]span // the merged spans of all roles; see united
 }
 
-// span is a range of keys: from begin up to, but without, end.
+// span is a range of keys: from begin up to, but not including, end.
 type span struct {
 	begin, end []byte // share the memory of the permission where possible
 	open       bool   // there is no end
 }
 
-// spanOf returns the range from key to end, in the form of requests.
+// spanOf returns the span for a key and a range end as they appear in requests.
 func spanOf(key, end []byte) span {
 	switch {
 	case len(end) == 0:
@@ -54,7 +54,7 @@ func (r *Role) spans(right Right) []span {
 		for _, p := range r.Permissions {
 			s := spanOf(p.Key, p.RangeEnd)
 			if !s.open && bytes.Compare(s.begin, s.end) >= 0 {
-				continue // Upstream's 3.4 stores ranges without a key.
+				continue // Upstream's 3.4 may store empty ranges.
 			}
 			// A permission type of a later version grants nothing.
 			if p.PermType == authpb.Permission_READ || p.PermType == authpb.Permission_READWRITE {
@@ -90,7 +90,8 @@ func unite(all []span) []span {
 	return slices.Clip(united)
 }
 
-// Equal reports whether both have the same unchanged roles. A nil Rights belongs to no user.
+// Equal reports whether both have the same unchanged roles. A nil Rights, which stands for an
+// unknown user, equals only nil.
 func (r *Rights) Equal(o *Rights) bool {
 	if r == o || r == nil || o == nil {
 		return r == o
@@ -98,8 +99,8 @@ func (r *Rights) Equal(o *Rights) bool {
 	return r.root == o.root && slices.Equal(r.roles, o.roles)
 }
 
-// May checks up to fewRoles roles one by one, in up to fewSteps steps. Only otherwise does it
-// compute their union.
+// May checks up to fewRoles roles one by one, in up to fewSteps steps. Beyond either limit it
+// computes their union.
 const (
 	fewRoles = 64
 	fewSteps = 16
@@ -116,7 +117,7 @@ func (r *Rights) May(right Right, key, end []byte) bool {
 	}
 	at := key
 	for range fewSteps {
-		// s is the longest span from here on. Each next span belongs to another role.
+		// s covers the position at and extends farthest. Only another role can continue it.
 		s := r.farthest(right, at)
 		if s == nil || reach(s, end) {
 			return s != nil

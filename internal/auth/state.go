@@ -32,7 +32,7 @@ type State struct {
 	bytes              int // memory of users and roles
 
 	view *View // the present view; nil after a change
-	sets *sets // of the last view
+	sets *sets // the Rights cache of the last view
 }
 
 func newState() *State {
@@ -252,7 +252,7 @@ func (s *State) GrantPermission(b *store.Batch, name string, p *authpb.Permissio
 	return nil
 }
 
-// validRange reports whether the range of a permission contains a key.
+// validRange reports whether the range of a permission contains at least one key.
 func validRange(key, end []byte) bool {
 	return len(key) > 0 && (len(end) == 0 || len(end) == 1 && end[0] == 0 || bytes.Compare(key, end) < 0)
 }

@@ -88,7 +88,7 @@ func (s *State) load(key string, value []byte) error {
 	return nil
 }
 
-// changed counts a change.
+// changed increments the auth revision, discards the cached view and writes the meta record.
 func (s *State) changed(b *store.Batch) {
 	s.revision++
 	s.view = nil
@@ -125,7 +125,7 @@ func (s *State) setRole(b *store.Batch, r *Role) {
 	b.Set(store.SpaceAuth, roleKey(r.Name), encoded(&authpb.Role{Name: []byte(r.Name), KeyPermission: r.Permissions}))
 }
 
-// perRecord is about the memory of a record beside its strings.
+// perRecord is the approximate memory use of a record, excluding its strings.
 const perRecord = 128
 
 func (u *User) size() int {
@@ -139,7 +139,7 @@ func (u *User) size() int {
 func (r *Role) size() int {
 	n := perRecord + len(r.Name)
 	for _, p := range r.Permissions {
-		n += 2*perRecord + 2*len(p.Key) + len(p.RangeEnd) // the spans of the role need the memory once more
+		n += 2*perRecord + 2*len(p.Key) + len(p.RangeEnd) // counts the permission and its span
 	}
 	return n
 }

@@ -10,8 +10,8 @@ import (
 	"etcd.alt/api/errs"
 )
 
-// Root is the name of a user and of a role. Both must exist, and the user must have the role,
-// before authentication can be enabled. The role allows everything.
+// Root is the name of a user and of a role. The user must exist and have the role before
+// authentication can be enabled; the role need not have been added. The role allows everything.
 const Root = "root"
 
 // User is a replicated user. It is immutable.
@@ -67,7 +67,7 @@ type ID struct{ _ byte }
 // ID returns the ID of the view.
 func (v *View) ID() *ID { return v.id }
 
-// Bytes returns about the memory of all users and roles.
+// Bytes returns the approximate memory use of all users and roles.
 func (v *View) Bytes() int { return v.bytes }
 
 // User returns the user with a name.
@@ -89,7 +89,7 @@ func (v *View) Rights(name string) *Rights {
 	}
 	u, ok := v.users.Get(name)
 	if !ok {
-		return nil // not cached: there are too many names that do not exist
+		return nil // not cached: unknown names could grow the cache without bound
 	}
 	r := v.sets.of(u.Roles, v)
 	v.rights.Store(u.Name, r)
@@ -103,9 +103,9 @@ type Subject struct {
 	Revision uint64
 }
 
-// Check returns the reason to deny a subject the reading or writing of the range from key to
-// end, or nil. end is as in requests: empty for the key alone, "\0" for all keys from it on.
-// Errors, in this order: errs.UserEmpty, AuthOldRevision, PermissionDenied.
+// Check returns the reason why a subject may not read or write the range from key to end, or
+// nil. end is as in requests: empty for the key alone, "\0" for all keys from it on. Errors, in
+// this order: errs.UserEmpty, AuthOldRevision, PermissionDenied.
 func (v *View) Check(s Subject, right Right, key, end []byte) error {
 	switch {
 	case !v.Enabled:

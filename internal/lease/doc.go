@@ -10,7 +10,7 @@
 //   - A Keeper is the leader's clock: it tracks when leases expire. It is a plain
 //     value without a clock, a goroutine or a lock of its own, so that it can be
 //     simulated: each call passes the time. Only the Keeper knows of renewals. A new
-//     leader begins with the View; checkpoints in the log limit the difference.
+//     leader begins with the View; checkpoints in the log limit by how much that extends a lease.
 //
 // A key is attached to at most one lease. The revocation of a lease deletes all its keys in one
 // revision.

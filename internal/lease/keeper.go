@@ -15,8 +15,8 @@ type Pace struct {
 	// Revokes limits the leases that are being revoked at the same time; each attached key
 	// counts as one more lease. A lease with more keys is revoked alone. The default is 250.
 	Revokes int
-	// Checkpoints limits the leases that are checkpointed in a second. Above it, all wait
-	// longer. The default is 5,000.
+	// Checkpoints limits the leases that are checkpointed in a second. Further checkpoints are
+	// delayed. The default is 5,000.
 	Checkpoints int
 	// Looks limits the leases that one call of Look examines. The default is 2,000.
 	Looks int
@@ -49,7 +49,8 @@ const (
 	piledUp = 1000
 	spread  = 750
 
-	// leastDoubt is the shortest time without a call of Look after which a renewal is doubtful.
+	// leastDoubt is the lower bound of the time without a call of Look after which a renewal
+	// needs a confirmation of the leadership.
 	leastDoubt = 500 * time.Millisecond
 
 	// retryRevoke is the pause after a failed revocation.
@@ -71,7 +72,7 @@ type Keeper struct {
 
 	revoking  int           // weight of the leases that are being revoked
 	slot      time.Duration // when the next checkpoint may be written
-	confirmed time.Duration // when this member last ran, or was known to lead
+	confirmed time.Duration // last confirmation of the leadership, or last timely Look
 }
 
 // tenure is the Keeper's record of a lease.
@@ -80,15 +81,15 @@ type tenure struct {
 	ttl      time.Duration
 	deadline time.Duration // when the lease ends; it never decreases
 	logged   time.Duration // the remaining TTL in the log, as far as known
-	weight   int           // keys and lease, while it is being revoked; else 0
-	// short means that the log has, or may soon have, less than the full TTL: too little after
-	// a renewal. writes counts the checkpoints that may have caused it.
+	weight   int           // 1 + the number of keys while it is being revoked; else 0
+	// short means that the log has, or may soon have, less than the full TTL, so a renewal
+	// needs a checkpoint. writes counts the checkpoints that may have caused it.
 	short   bool
 	writes  uint32
 	slotted bool // at is the time of its next checkpoint
 
-	at    time.Duration // when Look examines the lease, or earlier
-	place int           // in the queue
+	at    time.Duration // when Look examines the lease next; may be earlier than needed
+	place int           // index in the queue
 }
 
 // interval returns by how much the remaining TTL in the log may be too high.
@@ -102,7 +103,7 @@ func (t *tenure) stale() time.Duration { return after(t.deadline-t.logged, t.int
 // next returns when the lease needs attention.
 func (t *tenure) next() time.Duration { return min(t.deadline, t.stale()) }
 
-// seconds converts a TTL of up to MaxTTL to a Duration, which can just represent it.
+// seconds converts a TTL of up to MaxTTL to a Duration, which is just large enough for MaxTTL.
 func seconds(s int64) time.Duration {
 	return time.Duration(min(s, int64(never/time.Second))) * time.Second
 }
@@ -136,9 +137,9 @@ func (k *Keeper) BecomeLeader(term uint64) {
 func (k *Keeper) ExpectedTerm() uint64 { return k.expected }
 
 // Promote starts the clock for the leases of v, when the leader has applied an entry of its own
-// term. Each lease gets its remaining TTL from the log and the extension. A lease that was
-// granted since BecomeLeader has its TTL from then on. If very many leases would end, their
-// ends are spread.
+// term. Each lease gets its remaining TTL from the log plus the extension. The TTL of a lease
+// that was granted since BecomeLeader counts from the grant. If there are very many leases,
+// their deadlines are spread out.
 func (k *Keeper) Promote(term uint64, v *View, now time.Duration) {
 	var young map[int64]time.Duration
 	if k.expected == term {
@@ -240,8 +241,8 @@ const (
 	// Renewed: the lease has its full TTL again.
 	Renewed
 	// NeedsCheckpoint: renewed, but the log has a smaller remaining TTL, and a new leader would
-	// expire the lease too early. The caller checkpoints the full TTL (0), and then calls
-	// CheckpointApplied, whose result is the answer to the client.
+	// expire the lease too early. The caller checkpoints the full TTL (0), calls
+	// CheckpointApplied, and answers the client with the result.
 	NeedsCheckpoint
 )
 
@@ -265,8 +266,8 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 	return ttl, Renewed, 0
 }
 
-// mayBeReplaced reports whether Look was not called for an election timeout. Only ConfirmLeader
-// ends that: a later Look proves nothing.
+// mayBeReplaced reports whether Look was not called for an election timeout, or for leastDoubt
+// if that is longer. Only ConfirmLeader clears that state: a later Look proves nothing.
 func (k *Keeper) mayBeReplaced(now time.Duration) bool {
 	return now-k.confirmed > max(k.pace.Extension, leastDoubt)
 }
@@ -277,7 +278,8 @@ func (k *Keeper) ConfirmLeader(now time.Duration) { k.confirmed = max(k.confirme
 // CheckpointApplied records that a checkpoint with the full TTL was applied. mark is the result
 // of Renew. The lease is renewed again, because the checkpoint may have taken long: clients
 // count the TTL from the answer. The results are those of Renew. If another checkpoint of the
-// lease was written meanwhile, the log may have less again, and the lease needs one more.
+// lease was written meanwhile, the log may again have less than the full TTL, and the lease
+// needs another checkpoint.
 func (k *Keeper) CheckpointApplied(id int64, mark uint32, now time.Duration) (ttl int64, r Renewal, next uint32) {
 	if t, known := k.held[id]; known && t.writes == mark {
 		t.short = false
@@ -298,13 +300,14 @@ func (k *Keeper) Left(id int64, now time.Duration) (left time.Duration, ok bool)
 
 // Due is the result of Look.
 type Due struct {
-	// Revoke has the leases that have ended, in the order of their ends. Each is returned once,
-	// until Retry.
+	// Revoke has the leases that have ended, in the order of their ends. A lease is returned
+	// again only after Retry.
 	Revoke []int64
 	// Checkpoint has the leases to checkpoint with their remaining TTL, at most
 	// MostCheckpoints.
 	Checkpoint []Lease
-	// More means that Look has stopped at a limit.
+	// More means that Look has stopped at Pace.Looks or MostCheckpoints, and may be called
+	// again at once.
 	More bool
 }
 
@@ -325,7 +328,7 @@ func (k *Keeper) Look(now time.Duration, keys func(id int64) int) (due Due) {
 		case now >= t.deadline:
 			weight := 1 + keys(t.id)
 			if k.revoking > 0 && k.revoking+weight > k.pace.Revokes {
-				return due // the pending ones come first
+				return due // pending revocations must finish first
 			}
 			k.revoking += weight
 			t.weight, t.at = weight, never
@@ -347,8 +350,8 @@ func (k *Keeper) Look(now time.Duration, keys func(id int64) int) (due Due) {
 	return due
 }
 
-// mayWrite reports whether a lease may be checkpointed now. If not, it gets a time for that,
-// unless it was renewed while it waited.
+// mayWrite reports whether a lease may be checkpointed now. If not, it schedules the
+// checkpoint, unless the lease was renewed while it waited or expires first.
 func (k *Keeper) mayWrite(t *tenure, now time.Duration) bool {
 	if t.slotted {
 		t.slotted = false
@@ -359,7 +362,7 @@ func (k *Keeper) mayWrite(t *tenure, now time.Duration) bool {
 		return true
 	}
 	slot := max(k.slot, now)
-	if slot >= t.deadline { // it ends before
+	if slot >= t.deadline { // the lease expires before the slot
 		t.at = t.deadline
 		return false
 	}
@@ -372,8 +375,8 @@ func (k *Keeper) mayWrite(t *tenure, now time.Duration) bool {
 }
 
 // write appends the remaining TTL of a lease. It is rounded up to seconds, so that no leader
-// ends the lease too early. The log is then too high by the difference, and the next checkpoint
-// comes earlier.
+// ends the lease too early. The logged TTL is then too high by the difference, and the next
+// checkpoint comes earlier.
 func (t *tenure) write(to []Lease, now time.Duration) []Lease {
 	left := int64(after(t.deadline-now, time.Second-1) / time.Second)
 	t.logged = seconds(left)

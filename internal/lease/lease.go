@@ -114,7 +114,7 @@ type Kind int
 const (
 	Granted Kind = iota
 	Revoked
-	Checkpointed // Remaining has changed
+	Checkpointed // a checkpoint was applied; Remaining may be unchanged
 )
 
 // State is the mutable set of leases. It belongs to the state machine.
@@ -137,8 +137,8 @@ func newState() *State {
 	return s
 }
 
-// degree limits the nodes of the tree of keys to twice as many items. Each batch that changes
-// the tree copies one path of it.
+// degree is the degree of the B-tree of keys: a node has fewer than 2*degree items. Each batch
+// that changes the tree copies one path of it.
 const degree = 16
 
 // Get returns the lease with an ID.

@@ -9,7 +9,7 @@ import (
 // queue is a heap of tenures, ordered by the time at which they need attention.
 type queue []*tenure
 
-// unpile delays the ends of leases so that at most spread of them end within a second.
+// unpile delays the deadlines of leases so that at most spread of them expire within a second.
 func (q queue) unpile() {
 	slices.SortFunc(q, func(a, b *tenure) int { return cmp.Or(cmp.Compare(a.deadline, b.deadline), cmp.Compare(a.id, b.id)) })
 	for i := spread; i < len(q); i++ {

@@ -21,14 +21,14 @@ type Clock struct {
 		// is closed when the lease is gone, or when this member does not lead any more.
 		ended map[int64]chan struct{}
 	}
-	more chan struct{} // of capacity 1: more leases may be revoked now
+	more chan struct{} // capacity 1; signals that more leases may be revoked now
 
 	granted, revoked, renewed, expired atomic.Uint64
 	ttls                               *histogram.Histogram // in ttlUnit
 }
 
 // ttlUnit stands for one second of a TTL in the histogram. The sum of the longest TTLs would
-// not fit into a Duration.
+// otherwise not fit into a Duration.
 const ttlUnit = time.Microsecond
 
 // NewClock returns a Clock. now returns the time since some fixed moment. When this member
@@ -90,11 +90,11 @@ func (c *Clock) goneLocked(id int64) <-chan struct{} {
 	return c.mu.ended[id]
 }
 
-// Counts has the events since the start. Granted and Revoked count on every member; Renewed and
-// Expired only what this member did as the leader.
+// Counts has the lease counters since the start. Every member counts Granted and Revoked; only
+// the leader counts Renewed and Expired.
 type Counts struct {
 	Granted, Revoked, Renewed, Expired uint64
-	// TTLs has the granted TTLs, in TTLUnit for one second.
+	// TTLs has the granted TTLs. One TTLUnit stands for one second.
 	TTLs    histogram.Counts
 	TTLUnit time.Duration
 }

@@ -19,7 +19,7 @@ const (
 	// revokePause is the pause between two batches of revocations, in which other requests are
 	// processed.
 	revokePause = 10 * time.Millisecond
-	// countedKeys is how many keys of an expired lease are counted.
+	// countedKeys is the number at which counting the keys of an expired lease stops.
 	countedKeys = 1000
 )
 
@@ -30,7 +30,7 @@ func (l *Lessor) Run() {
 	defer tick.Stop()
 	for {
 		for l.tick() {
-			continue // the lock was free in between
+			continue // tick releases the lock between rounds
 		}
 		select {
 		case <-tick.C:
@@ -42,9 +42,9 @@ func (l *Lessor) Run() {
 	}
 }
 
-// tick runs the clock once and reports whether there is more to do at once. The results
-// are proposed under the lock, so the log has them in the same order, and they are valid in
-// this term only.
+// tick proposes the due checkpoints and revocations, and reports whether there is more to do at
+// once. The results are proposed under the lock, so the log has them in the same order, and
+// they are valid in this term only.
 func (l *Lessor) tick() (more bool) {
 	c := l.c.Clock
 	c.mu.Lock()
@@ -60,7 +60,7 @@ func (l *Lessor) tick() (more bool) {
 	}
 	due := k.Look(c.now(), func(id int64) int { return view.Leases.CountKeys(id, countedKeys) })
 	if len(due.Checkpoint) > 0 {
-		_ = l.checkpointLocked(k.Term(), due.Checkpoint, dropped{}) // it is repeated
+		_ = l.checkpointLocked(k.Term(), due.Checkpoint, dropped{}) // a later checkpoint makes up for a lost one
 	}
 	if len(due.Revoke) > 0 {
 		l.revokeLocked(k, due.Revoke)
@@ -115,8 +115,8 @@ func (l *Lessor) revokeLocked(k *lease.Keeper, ids []int64) {
 	}
 }
 
-// ownHeader returns the header of a request of this member itself that changes keys. It has the
-// user root.
+// ownHeader returns the header for a write that this member originates. If auth is enabled, the
+// user is root.
 func (l *Lessor) ownHeader() *etcdserverpb.RequestHeader {
 	h := &etcdserverpb.RequestHeader{ID: l.c.Proposer.NewID()}
 	if users := l.c.View().Auth; users.Enabled {
@@ -129,7 +129,7 @@ func (l *Lessor) ownHeader() *etcdserverpb.RequestHeader {
 type expired struct {
 	clock *Clock
 	id    int64
-	left  *atomic.Int64 // in the same batch
+	left  *atomic.Int64 // unfinished revocations of the same batch
 }
 
 // Done implements replica.Caller.

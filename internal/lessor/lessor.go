@@ -33,9 +33,9 @@ type Lessor struct{ c Config }
 // New returns a Lessor.
 func New(c Config) *Lessor { return &Lessor{c} }
 
-// keeperLocked returns the clock, promoted for the term in which this member leads. It returns
+// keeperLocked returns the Keeper, promoted for the term in which this member leads. It returns
 // nil if this member does not lead, or has not applied everything from earlier leaders yet.
-// Applied may report changes again that the promoted clock already has.
+// After a promotion, Clock.Applied may report changes that the Keeper already has.
 func (l *Lessor) keeperLocked() *lease.Keeper {
 	c := l.c.Clock
 	k, raft := c.mu.keeper, l.c.Replica.Status()

@@ -106,11 +106,11 @@ func (l *Lessor) RenewEach(ctx context.Context, all []Renewal, answer func(*Rene
 	return group.Wait()
 }
 
-// renewAtOnce renews leases and reports whether this member leads, in the same term all the time. Leases whose remaining TTL
-// in the log is too low are checkpointed together. It waits only for that checkpoint, and renews
-// all leases again after it. If another checkpoint of a lease was written meanwhile, the lease
-// still needs one, and the caller renews it again. It does so with all leases if leads is false. An error
-// concerns all leases.
+// renewAtOnce renews leases and reports whether this member has led in the same term throughout.
+// Leases with too low a remaining TTL in the log share one checkpoint. renewAtOnce waits only for
+// that checkpoint, and then renews all leases again. If another checkpoint of a lease was written
+// meanwhile, the caller must renew that lease again. If leads is false, the caller must renew all
+// leases again. An error concerns all leases.
 func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, err error) {
 	c := l.c.Clock
 	c.mu.Lock()
@@ -184,7 +184,7 @@ func (l *Lessor) confirmLeadership(ctx context.Context, term uint64, all []Renew
 	c := l.c.Clock
 	began := c.now()
 	if err := l.c.Proposer.CatchUp(ctx); err != nil {
-		return false, nil // the caller asks the leader of that moment
+		return false, nil // the caller asks the current leader
 	}
 	c.mu.Lock()
 	if k := l.keeperLocked(); k != nil && k.Term() == term {
@@ -274,7 +274,7 @@ func (l *Lessor) TimeToLiveHere(ctx context.Context, id int64, keys bool) (*etcd
 	return res, nil
 }
 
-// leftAtOnce is the number of leases that a list looks up under one lock.
+// leftAtOnce is the number of leases that ByExpiry looks up before it releases the lock.
 const leftAtOnce = 1000
 
 // ByExpiry returns the leases in the order of their expiry. A member that does not lead uses the
@@ -286,7 +286,7 @@ func (l *Lessor) ByExpiry(v *lease.View) []int64 {
 	}
 	all := make([]ending, 0, v.Len())
 	v.Each(func(one lease.Lease) bool {
-		all = append(all, ending{one.ID, time.Duration(one.Left())}) // in seconds; the leader replaces all of them
+		all = append(all, ending{one.ID, time.Duration(one.Left())}) // in seconds; overwritten below if this member leads
 		return true
 	})
 	for some := range slices.Chunk(all, leftAtOnce) { // the lock is free between the chunks

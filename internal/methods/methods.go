@@ -35,7 +35,7 @@ const (
 	// PerKey requires a known user. The method then checks the keys or names in the request, in
 	// the view from which it answers.
 	PerKey
-	// PerMessage checks each message of a stream, not its beginning.
+	// PerMessage has no check when the call begins. The method checks each message itself.
 	PerMessage
 )
 
@@ -57,7 +57,7 @@ var Table = map[string]Method{
 	"/etcdserverpb.Lease/LeaseTimeToLive": {Access: PerKey, HTTP: []string{"/v3/lease/timetolive", "/v3/kv/lease/timetolive"}}, // read permission for the keys, if they are requested
 	"/etcdserverpb.Lease/LeaseLeases":     {Access: PerKey, HTTP: []string{"/v3/lease/leases", "/v3/kv/lease/leases"}},         // read permission for the keys of all leases
 
-	"/v3lockpb.Lock/Lock":             {Access: PerKey, HTTP: []string{"/v3/lock/lock"}}, // as required by their reads and transactions
+	"/v3lockpb.Lock/Lock":             {Access: PerKey, HTTP: []string{"/v3/lock/lock"}}, // all Lock and Election methods: as required by their reads and transactions
 	"/v3lockpb.Lock/Unlock":           {Access: PerKey, HTTP: []string{"/v3/lock/unlock"}},
 	"/v3electionpb.Election/Campaign": {Access: PerKey, HTTP: []string{"/v3/election/campaign"}},
 	"/v3electionpb.Election/Proclaim": {Access: PerKey, HTTP: []string{"/v3/election/proclaim"}},

@@ -21,7 +21,7 @@ type Config struct {
 	Replica *replica.Replica
 	// View returns the published state.
 	View func() *machine.View
-	// FirstID is the first request ID to use; see FirstRequestID.
+	// FirstID is the initial value of the request ID counter; see FirstRequestID.
 	FirstID uint64
 	// RequestTimeout limits requests to the leader.
 	RequestTimeout time.Duration
@@ -42,9 +42,9 @@ func New(c Config) *Proposer {
 	return p
 }
 
-// FirstRequestID returns the first ID of a range that no other member uses, and no earlier
-// start of this one: two bytes of the member ID, five bytes of milliseconds, and one zero byte
-// to count in.
+// FirstRequestID returns the initial value of the request ID counter: the low two bytes of the
+// member ID, five bytes of milliseconds, and a zero byte. That makes collisions with other
+// members, and with earlier runs of this one, unlikely.
 func FirstRequestID(memberID uint64, unixMilli int64) uint64 {
 	return memberID<<48 | uint64(unixMilli)<<24>>16
 }
@@ -72,8 +72,8 @@ func (p *Proposer) Propose(ctx context.Context, by auth.Subject, r *etcdserverpb
 	}
 }
 
-// resultWaiter is a replica.Caller for a goroutine that waits for the result. It has room for
-// one.
+// resultWaiter is a replica.Caller for a goroutine that waits for the result. It needs a
+// capacity of 1.
 type resultWaiter chan struct {
 	result *machine.Result
 	err    error
@@ -81,7 +81,7 @@ type resultWaiter chan struct {
 
 // Done implements replica.Caller.
 func (w resultWaiter) Done(result any, err error) {
-	r, _ := result.(*machine.Result) // nil with an error
+	r, _ := result.(*machine.Result) // nil if err is set
 	w <- struct {
 		result *machine.Result
 		err    error
@@ -114,7 +114,8 @@ func (p *Proposer) Barrier(ctx context.Context) error {
 	}
 }
 
-// Waiter is a replica.Caller for a goroutine that waits for the answer. It has room for one.
+// Waiter is a replica.Caller for a goroutine that waits for the answer. It needs a capacity of
+// 1.
 type Waiter chan error
 
 // Done implements replica.Caller.
@@ -124,7 +125,7 @@ func (w Waiter) Done(_ any, err error) { w <- err }
 const catchUpTimeout = time.Second
 
 // CatchUp does the same as Barrier, but waits for at most catchUpTimeout. Errors:
-// errs.TimeoutWaitAppliedIndex, those of ContextError.
+// errs.TimeoutWaitAppliedIndex, those of ContextError and of Barrier.
 func (p *Proposer) CatchUp(ctx context.Context) error {
 	if p.c.Replica.CanReadLocally() {
 		return nil
@@ -152,8 +153,9 @@ func ContextError(ctx context.Context) error {
 // leaderPause is the pause after the leader has not answered.
 const leaderPause = 50 * time.Millisecond
 
-// AtLeader calls here while this member leads, or there with the leader's peer URLs, until one
-// returns nil or errs.LeaseNotFound.
+// AtLeader calls the function here if this member leads, and otherwise the function there with
+// the leader's peer URLs. It retries until the result is nil or errs.LeaseNotFound, ctx ends,
+// RequestTimeout passes, or the member stops.
 func (p *Proposer) AtLeader(ctx context.Context, here func(context.Context) error, there func(context.Context, []string) error) error {
 	ctx, cancel := context.WithTimeout(ctx, p.c.RequestTimeout)
 	defer cancel()

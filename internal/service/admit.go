@@ -29,7 +29,7 @@ const (
 // replyEstimate is the room that the reply of a write needs.
 type replyEstimate struct {
 	bytes int
-	large bool // the estimate was given up, and a worker must check the request
+	large bool // the estimate exceeded its limits, so a worker must check the request
 }
 
 // admit reports whether a write may be proposed now. fits estimates the reads for its answer. If
@@ -43,8 +43,9 @@ func (s *Service) admit(c *rpc.Call, fits func(*mvcc.View, *mvcc.Room) bool) (re
 	return replyEstimate{bytes: size}, size <= smallReply || c.Keep().ReserveReply(size, nil)
 }
 
-// admitLater keeps the payload of a write. When the reply has room, a worker calls again, or fails
-// the call if check returns an error.
+// admitLater keeps the payload of a write until its reply has room. A worker then calls check().
+// An error fails the call; otherwise the worker calls again(). If e is not large and there is room
+// already, admitLater calls again() directly, without the check.
 func (s *Service) admitLater(c *rpc.Call, e replyEstimate, check func() error, again func()) {
 	c.KeepPayload()
 	job := func() {
@@ -59,7 +60,7 @@ func (s *Service) admitLater(c *rpc.Call, e replyEstimate, check func() error, a
 	case !c.ReserveReply(e.bytes, func() { s.workers.enqueue(c, job) }):
 	case e.large:
 		s.workers.do(c, job)
-	default: // the client has read since admit
+	default: // room has become free since admit
 		again()
 	}
 }
@@ -72,7 +73,7 @@ func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 		if err != nil {
 			return err
 		}
-		const most = 8 * math.MaxInt32 // the walk ends there
+		const most = 8 * math.MaxInt32 // the index walk stops at this size
 		room := mvcc.Room{Bytes: most, Visits: math.MaxInt64}
 		if !machine.Fits(v.Keys, ops, &room) {
 			return tooLarge(most)
@@ -87,7 +88,8 @@ func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 	})
 }
 
-// admitHeavy reserves one of maxHeavyWrites until the call ends.
+// admitHeavy reserves one of maxHeavyWrites slots until the call ends. It returns false if none
+// is free.
 func (s *Service) admitHeavy(c *rpc.Call) bool {
 	if s.heavy.Add(1) > maxHeavyWrites {
 		s.heavy.Add(-1)

@@ -50,12 +50,12 @@ func (s *Service) alarms(revision int64, list []member.Alarm) *etcdserverpb.Alar
 	return res
 }
 
-// hasRoom reports whether quota and disk have room for a request of this cost. Otherwise the
+// hasRoom reports whether quota and disk have room for a request of this cost. If not, the
 // request need not be proposed. A request without cost always has room, because it may free
 // space.
 //
 // If the quota is exceeded, hasRoom raises the alarm NOSPACE. If the disk is low on space, it
-// does not: only this member is affected, and the state ends by itself.
+// does not: only this member is affected, and writes resume as soon as there is space.
 func (s *Service) hasRoom(cost int64) bool {
 	if s.c.Quota.Exceeded(s.c.Machine.View().Keys.InUse, cost) {
 		s.raiseNoSpace()

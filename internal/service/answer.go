@@ -32,7 +32,7 @@ type answer struct {
 	header pbwire.Header
 	result *machine.Result
 	size   int
-	sizes  []int // of the messages within operations, in the order of writing
+	sizes  []int // size of each operation's response, in the order of writing
 	few    [8]int
 }
 
@@ -40,7 +40,7 @@ func newAnswer(op protowire.Number, h pbwire.Header, r *machine.Result) *answer 
 	return &answer{op: op, header: h, result: r}
 }
 
-// SizeVT implements rpc.Message. Listings must be measured.
+// SizeVT implements rpc.Message. All listings must have been measured.
 func (a *answer) SizeVT() int {
 	if a.size == 0 {
 		a.sizes = a.few[:0]
@@ -49,7 +49,7 @@ func (a *answer) SizeVT() int {
 	return a.size
 }
 
-// MarshalToSizedBufferVT implements rpc.Message. Listings must be loaded.
+// MarshalToSizedBufferVT implements rpc.Message. All listings must have been loaded.
 func (a *answer) MarshalToSizedBufferVT(b []byte) (int, error) {
 	n := a.SizeVT()
 	p := pieces{buf: b[len(b)-n : len(b)-n]}
@@ -129,7 +129,7 @@ func headerOf(o *machine.OpResult) pbwire.Header {
 	return pbwire.Header{Revision: o.Revision}
 }
 
-// answerWriter writes an answer. sizes has the remaining sizes.
+// answerWriter writes an answer. sizes has the elements of answer.sizes that were not used yet.
 type answerWriter struct {
 	*pieces
 	sizes []int

@@ -22,8 +22,8 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// administer serves the methods of Auth whose request is proposed unchanged, and whose answer
-// has only a header.
+// administer returns the handler for a method of Auth that proposes its request unchanged and
+// answers with only a header.
 func (s *Service) administer(what *replicated) func(*rpc.Call) {
 	return func(c *rpc.Call) {
 		// The request is decoded as every member will decode it: one that cannot be decoded must
@@ -211,8 +211,8 @@ func (s *Service) userChangePassword(ctx context.Context, stream *rpc.Stream) er
 	if err := receiveOwn(stream, r); err != nil {
 		return err
 	}
-	// It hashes the password even for a user without one, which then stays without: another
-	// member may have given that user a password already.
+	// The password is hashed even if the user has none in this member's state, which may be
+	// stale. A user that has no password when the entry is applied stays without one.
 	if err := s.hashPassword(ctx, stream, r.Name, &r.Password, &r.HashedPassword); err != nil {
 		return toStatus(err)
 	}
@@ -224,7 +224,8 @@ func (s *Service) userChangePassword(ctx context.Context, stream *rpc.Stream) er
 	return stream.Send(&etcdserverpb.AuthUserChangePasswordResponse{Header: h})
 }
 
-// receiveOwn receives a request that may be kept.
+// receiveOwn receives a request that does not alias the payload, and so may be kept. It refuses
+// strings that are not valid UTF-8.
 func receiveOwn(stream *rpc.Stream, r interface {
 	proto.Message
 	UnmarshalVT([]byte) error
@@ -246,7 +247,8 @@ func receiveOwn(stream *rpc.Stream, r interface {
 // errHash refuses an invalid hash before every member stores it.
 var errHash = status.Error(codes.InvalidArgument, "etcdserver: hashedPassword is not a bcrypt hash in base64, or its cost is too high")
 
-// hashPassword replaces a password by its hash, unless the client has sent a hash.
+// hashPassword sets *hashed to the hash of *plain. If the client has sent a hash, it only
+// validates that hash. The caller must clear the plain password.
 func (s *Service) hashPassword(ctx context.Context, a access.CallInfo, user string, plain, hashed *string) error {
 	if *hashed != "" {
 		raw, err := base64.StdEncoding.DecodeString(*hashed)
@@ -299,7 +301,7 @@ func (s *Service) administerNow(ctx context.Context, a access.CallInfo, r *etcds
 		case err == nil:
 			return s.protoHeader(res.Revision), nil
 		case !s.authChanged(err, by.Subject) || !s.c.Machine.View().Auth.Enabled:
-			return nil, err // including errs.UserEmpty of the request itself
+			return nil, err // including errs.UserEmpty for an empty name in the request
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"etcd.alt/internal/mvcc"
 )
 
-// Requests are checked before they cost anything.
+// Requests are validated before they are proposed or executed.
 
 func checkRange(r *etcdserverpb.RangeRequest) error {
 	if len(r.Key) == 0 {
@@ -33,8 +33,9 @@ func checkPut(r *etcdserverpb.PutRequest) error {
 	return nil
 }
 
-// checkTxn checks a transaction and its nested ones. Each list may have at most most entries. A
-// nested transaction may use what the longest list of its parent leaves.
+// checkTxn checks a transaction and its nested ones. most limits the entries of each list. The
+// limit of a nested transaction is that of its parent, less the length of the parent's longest
+// list.
 func checkTxn(r *etcdserverpb.TxnRequest, most int) error {
 	if err := checkOps(r, most); err != nil {
 		return err
@@ -93,8 +94,8 @@ type writes struct {
 	deletes mvcc.Ranges
 }
 
-// delete adds a delete. An open-ended one (range_end "\0") does not count as touching any put.
-// Upstream has always judged it that way, so such a delete and a put may share a revision.
+// delete adds a delete. An open-ended one (range_end "\0") conflicts with no put. Upstream has
+// always behaved that way, so such a delete and a put may share a revision.
 func (w *writes) delete(r *etcdserverpb.DeleteRangeRequest) {
 	if len(r.RangeEnd) == 1 && r.RangeEnd[0] == 0 {
 		return
@@ -113,7 +114,8 @@ func (w *writes) put(key string) error {
 
 // writesOf collects the keys that a branch may change. It refuses a branch that puts a key
 // twice, or puts a key that it deletes. Both branches of a nested transaction count as
-// executed, but not against each other.
+// executed, but do not conflict with each other. A nested delete is not checked against the
+// puts of earlier nested transactions.
 func writesOf(ops []*etcdserverpb.RequestOp) (*writes, error) {
 	w := &writes{puts: map[string]bool{}}
 	for _, op := range ops {
@@ -164,8 +166,8 @@ func (w *writes) nest(t *etcdserverpb.TxnRequest) error {
 	return nil
 }
 
-// nestingWithin reports whether the transactions in an encoded TxnRequest are nested at most
-// that deep. It runs before the decoder, which follows a message to any depth. Other defects of
+// nestingWithin reports whether the transactions in an encoded TxnRequest are nested no deeper
+// than most. It runs before the decoder, which follows a message to any depth. Other defects of
 // the message are left to the decoder.
 func nestingWithin(b []byte, most int) bool {
 	return eachField(b, func(field protowire.Number, op []byte) bool {
@@ -178,8 +180,8 @@ func nestingWithin(b []byte, most int) bool {
 	})
 }
 
-// eachField calls fn for the length-delimited fields of a message until it returns false. It
-// reports whether it never did.
+// eachField calls fn for the length-delimited fields of a message until fn returns false. It
+// returns false only in that case.
 func eachField(b []byte, fn func(field protowire.Number, value []byte) bool) bool {
 	for len(b) > 0 {
 		field, typ, n := protowire.ConsumeTag(b)

@@ -40,15 +40,16 @@ func (b byOutcome) of(well bool) *histogram.Histogram {
 
 // counts has the counters of answered requests.
 type counts struct {
-	// direct has ranges that were executed on arrival. Their execution takes as long as the
-	// whole request, so one observation counts for both; its buckets fit both. Any other range
-	// counts in requests when it is answered, and in ranges if it was executed.
+	// direct has the ranges that were executed on arrival. Their execution time equals the
+	// request time, so one observation counts for both ranges and requests; direct has the
+	// buckets of both. Any other range counts in requests when it is answered, and in ranges if
+	// it was executed.
 	direct, ranges, requests byOutcome
 	readTxns                 byOutcome
 	proposals                [machine.Kinds]byOutcome
 	hash, hashKV             *histogram.Histogram
 
-	otherRanges atomic.Uint64 // in read-only transactions, and in streams
+	otherRanges atomic.Uint64 // ranges in read-only transactions and in RangeStream
 	txns        atomic.Uint64 // read-only transactions with more than one range
 
 	// Streams that failed while a message was received or sent. There is no counter for sending
@@ -108,12 +109,12 @@ func (c *counts) readTxn(call *rpc.Call, ranges int, err error) {
 // Counts has the counters since the start.
 type Counts struct {
 	// Requests has the requests by kind and outcome. A request that was applied and then
-	// refused counts as successful. Entries without requests are left out.
+	// refused counts as successful. Combinations with a count of 0 are left out.
 	Requests []RequestCounts
 	// RangesWell and RangesFailed have the durations of executed ranges.
 	RangesWell, RangesFailed histogram.Counts
-	// Ranges counts ranges outside the log, including those of read-only transactions and
-	// streams. Txns counts read-only transactions with more than one range.
+	// Ranges counts ranges that did not go through the raft log, including those of read-only
+	// transactions and streams. Txns counts read-only transactions with more than one range.
 	Ranges, Txns uint64
 	// StreamFailures has the streams that failed while a message was received or sent. Streams
 	// that clients have ended do not count.

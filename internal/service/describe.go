@@ -15,7 +15,8 @@ import (
 // The log describes requests as upstream does: with their keys, but only the sizes of their
 // values. It leaves out passwords and tokens.
 
-// mostDescribed limits a description, because a request may have very many operations.
+// mostDescribed limits the bytes of a description, because a request may have very many
+// operations.
 const mostDescribed = 4 << 10
 
 // description is a message in the text format of protocol buffers.
@@ -190,7 +191,7 @@ func DescribeResult(r *machine.Result) string {
 }
 
 // SlowReads is a listener for reads that take longer than After, from the request until the
-// answer. 0 disables it.
+// answer. An After of 0 disables it.
 type SlowReads struct {
 	After time.Duration
 	// Log may be called on any goroutine. It need not call describe.

@@ -8,7 +8,7 @@
 // replica. The goroutine that applies it answers the call, and leaves large answers to a
 // worker.
 //
-// Inline methods have no goroutine of their own. Methods that may block have one: those with
-// Stream in Methods, some unary ones among them, and compactions that wait until their space is
-// free.
+// Inline methods have no goroutine of their own. Methods that may block have one: all that are
+// registered as Stream in Methods, including some unary ones. So does a physical compaction
+// while it waits until its space is free.
 package service

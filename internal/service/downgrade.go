@@ -49,8 +49,8 @@ func (s *Service) Downgrading(ctx context.Context) (bool, error) {
 	return s.c.Machine.View().Members.Downgrade != "", nil
 }
 
-// downgradeTarget returns the full form of the target version, "3.6.0". The target must be one
-// minor version below the cluster's.
+// downgradeTarget returns the full form of the target version, such as "3.6.0". The target must
+// be one minor version below the cluster's.
 func (s *Service) downgradeTarget(ctx context.Context, asked string) (string, error) {
 	target, ok := version.Parse(asked)
 	if !ok {

@@ -11,10 +11,10 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// errNoLeaderKey is returned for a request without a leadership.
+// errNoLeaderKey is returned for a request without a leader key.
 var errNoLeaderKey = errors.New(`"leader" field must be provided`)
 
-// leadership converts the leadership in a request.
+// leadership converts the leader key of a request.
 func leadership(k *electionpb.LeaderKey) (*recipe.Leadership, error) {
 	if k == nil {
 		return nil, errNoLeaderKey
@@ -74,7 +74,7 @@ func (s *Service) leader(ctx context.Context, stream *rpc.Stream) error {
 	return stream.Send(&electionpb.LeaderResponse{Header: header, Kv: kv})
 }
 
-// observe serves Election.Observe. The stream has no end of its own.
+// observe serves Election.Observe. The stream runs until it is cancelled or fails.
 func (s *Service) observe(ctx context.Context, stream *rpc.Stream) error {
 	var r electionpb.LeaderRequest
 	if err := receive(stream, &r); err != nil {

@@ -10,11 +10,11 @@ import (
 	"etcd.alt/internal/pbwire"
 )
 
-// fieldHeader is the field of the replicated request's header.
+// fieldHeader is the field number of the header in an InternalRaftRequest.
 const fieldHeader = 100
 
-// encodeReplicated returns the replicated request with an encoded message in a field, a request
-// ID and the user. It also returns the part of the result that has the message.
+// encodeReplicated encodes an InternalRaftRequest with message in the given field, and with the
+// request ID and the user in its header. inside is the part of request that holds message.
 func encodeReplicated(field protowire.Number, message []byte, id uint64, by auth.Subject) (request, inside []byte) {
 	b := protowire.AppendTag(make([]byte, 0, 128), field, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(len(message)))

@@ -26,8 +26,8 @@ type Gauges struct {
 
 	Revision, Compacted int64
 	AuthRevision        uint64
-	AuditDropped        uint64 // records that were not written
-	Keys                int    // alive
+	AuditDropped        uint64 // audit records that were not written
+	Keys                int    // number of keys that exist at Revision
 	InUse, Quota        int64  // bytes of records that are not compacted, and their limit; a quota of 0 means none
 	Alarms              []member.Alarm
 	LowSpace            bool // writes are refused because the disk is nearly full

@@ -17,8 +17,8 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// keepAlives has the open streams of Lease.LeaseKeepAlive, and the calls that wait for a lock or a leader. They
-// have no end of their own.
+// keepAlives has the open streams of Lease.LeaseKeepAlive, and the calls that wait for a lock or an
+// election. They may run indefinitely, so the member must end them.
 type keepAlives struct {
 	mu struct {
 		sync.Mutex
@@ -57,7 +57,8 @@ func (k *keepAlives) remove(one *keepAlive) error {
 	return one.ended
 }
 
-// end ends the streams that need a leader. With all it ends all streams, and refuses new ones.
+// end ends the streams that need a leader. If all is set, it ends all streams, and refuses new
+// ones.
 func (k *keepAlives) end(why error, all bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -137,7 +138,7 @@ func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream) error 
 				all = append(all, lessor.Renewal{ID: r.ID})
 			}
 			if err != nil && len(all) > 0 && errors.Is(err, io.EOF) {
-				break // the next round handles it
+				break // renew these first; the next Recv returns io.EOF again
 			}
 			if errors.Is(err, io.EOF) {
 				return nil
@@ -166,7 +167,7 @@ func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream) error 
 }
 
 // mayRenew returns the reason to deny a caller the renewal of leases, or nil. A renewal needs
-// the permission to write the keys of the lease, because it keeps them longer.
+// the permission to write the keys of the lease, because it extends their lifetime.
 func (s *Service) mayRenew(ctx context.Context, stream *rpc.Stream, all []lessor.Renewal) error {
 	if !s.c.Machine.View().Auth.Enabled {
 		return nil

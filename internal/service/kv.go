@@ -90,8 +90,8 @@ func (s *Service) readRange(c *rpc.Call, r *etcdserverpb.RangeRequest, kept bool
 const smallReply = 4 << 10
 
 // mayAnswer reports whether a range reply of this size may be sent now. If not, a worker starts
-// the range again when the client has read enough. Otherwise a few requests could fill very
-// much memory.
+// the range again when the client has read enough. Without this limit, a few requests could use
+// a great deal of memory.
 func (s *Service) mayAnswer(c *rpc.Call, r *etcdserverpb.RangeRequest, size int) bool {
 	return size <= smallReply || c.ReserveReply(size, func() {
 		s.workers.enqueue(c, func() { s.answerRange(c, r) })
@@ -148,8 +148,8 @@ func (s *Service) put(c *rpc.Call) {
 }
 
 // beginPut proposes a put if its caller has permission. caughtUp means that this member has
-// applied everything that was acknowledged before the call. admitted means that the reply has
-// room.
+// applied everything that was acknowledged before the call. admitted means that room for the
+// reply is already reserved.
 func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, admitted bool) {
 	by, err := s.access.CallerPermissions(c)
 	if err == nil {

@@ -118,7 +118,7 @@ func (s *Service) leaseTimeToLive(ctx context.Context, stream *rpc.Stream) error
 	return stream.Send(res)
 }
 
-// mayRead returns the reason to deny a caller the reading of keys, or nil.
+// mayRead returns the reason why the caller may not read all of keys, or nil.
 func (s *Service) mayRead(ctx context.Context, a access.CallInfo, keys [][]byte) error {
 	by, err := s.access.PermissionsAfterBarrier(ctx, s.access.CredentialOf(a))
 	if err != nil || by.Root() == nil {
@@ -132,7 +132,7 @@ func (s *Service) mayRead(ctx context.Context, a access.CallInfo, keys [][]byte)
 	return nil
 }
 
-// fewLeases is the number of leases up to which a list is small.
+// fewLeases is the largest number of leases that leaseLeases lists without waiting for a turn.
 const fewLeases = smallReply / 12
 
 // leaseLeases serves Lease.LeaseLeases. The leases are in the order of their expiry, as far as

@@ -19,8 +19,8 @@ import (
 const (
 	// wholeReply is the size up to which a reply is built in memory.
 	wholeReply = 256 << 10
-	// listBudget limits the memory of one listing beside its records: a sorted or filtered one
-	// holds its keys, one sorted by value its values.
+	// listBudget limits the memory of one listing in addition to its records. A sorted or
+	// filtered listing holds its keys; a listing sorted by value holds its values.
 	listBudget = 64 << 20
 	// stalledListing is how long a client may read nothing of a listing, and longestListing how
 	// long the whole listing may take. Each listing delays the deletion of compacted records.
@@ -37,8 +37,8 @@ func tooLarge(size int) error {
 
 // answerRange answers a range of any size. It builds a small one in memory. It sends a large
 // one in pieces from a pinned revision, as fast as the client reads, and never holds it
-// completely. There are many pins, and a client that reads nothing for a minute loses its own,
-// so slow clients cannot use up all of them.
+// completely. The limit on pins is high, and a client that reads nothing for a minute loses its
+// pin, so slow clients cannot exhaust them.
 //
 // A range in pieces counts as answered when the first piece can be sent.
 func (s *Service) answerRange(c *rpc.Call, r *etcdserverpb.RangeRequest) {

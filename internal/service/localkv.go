@@ -26,7 +26,8 @@ type localKV struct {
 }
 
 // newLocalKV returns the KV for a call that has passed its access check. The call may take
-// longer than the token lives: a lock that was waited for must still be acquired, or released.
+// longer than the token lives: after a long wait it must still be able to acquire or release
+// its lock.
 func (s *Service) newLocalKV(stream *rpc.Stream) localKV {
 	return localKV{s, s.access.LastingCredentialOf(stream)}
 }
@@ -94,7 +95,8 @@ func (k localKV) Txn(ctx context.Context, r *etcdserverpb.TxnRequest) (*etcdserv
 	return res, nil
 }
 
-// apply proposes a transaction, again if users have changed meanwhile.
+// apply checks the caller's permissions and proposes a transaction. It retries if users or
+// roles have changed between the check and the application.
 func (k localKV) apply(ctx context.Context, r *etcdserverpb.TxnRequest) (*machine.Result, error) {
 	for caughtUp := false; ; {
 		by, err := k.s.access.PermissionsAfterBarrier(ctx, k.who)
@@ -151,9 +153,9 @@ type wholeResult chan struct {
 }
 
 // Done implements replica.Caller. It reads the records that were not read when the entry was
-// applied, because they are certain to exist now.
+// applied. At this point no compaction can have deleted them.
 func (w wholeResult) Done(result any, err error) {
-	r, _ := result.(*machine.Result) // nil with an error
+	r, _ := result.(*machine.Result) // nil if err is set
 	if r != nil {
 		err = r.Load()
 	}
@@ -180,11 +182,11 @@ type localWatch struct {
 	s    *Service
 	hub  *watch.Stream
 	auth *access.WatchAuth
-	some chan struct{} // there may be a new response
+	some chan struct{} // signals a new response or the end of the watch
 	mu   struct {
 		sync.Mutex
 		waiting [][]byte // encoded responses
-		bytes   int      // of them
+		bytes   int      // total size of waiting
 		ready   func()   // called when there is room again
 		ended   error
 	}

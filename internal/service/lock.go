@@ -17,8 +17,8 @@ import (
 // sessionTTL is the TTL in seconds of the lease for a caller without one.
 const sessionTTL = 60
 
-// waiting returns the context of a call that may block without limit. It also ends when the member stops, or has
-// no leader for too long and the client requires one. The caller calls cancel.
+// waiting returns the context of a call that may block without limit. It also ends when the member
+// stops, or has no leader for too long and the client requires one. The caller must call cancel.
 func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Context, cancel func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	one := &keepAlive{stream: stream, needsLeader: access.NeedsLeader(stream)}
@@ -27,7 +27,7 @@ func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Co
 		end(err)
 	}
 	return ctx, func() {
-		_ = s.keepAlives.remove(one) // the call has returned the reason
+		_ = s.keepAlives.remove(one) // the reason is also the cause of ctx, which the call returns
 		end(nil)
 	}
 }

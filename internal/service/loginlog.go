@@ -20,15 +20,15 @@ import (
 // logins must not fill the disk.
 const authLines = 10
 
-// authLog writes log lines about logins, at most authLines a second.
+// authLog writes log lines about logins, at most authLines a second for each message.
 type authLog struct {
 	once       sync.Once
 	logger     *zap.Logger
-	suppressed atomic.Int64 // lines since the last one
+	suppressed atomic.Int64 // lines dropped since the last written one
 }
 
-// warn writes a line unless there were too many in this second. The next line has their
-// number.
+// warn writes a line unless there were too many in this second. The next line reports how many
+// were suppressed.
 func (l *authLog) warn(logger *zap.Logger, message string, fields ...zap.Field) {
 	l.once.Do(func() {
 		count := zapcore.SamplerHook(func(_ zapcore.Entry, d zapcore.SamplingDecision) {
@@ -48,8 +48,8 @@ func (l *authLog) warn(logger *zap.Logger, message string, fields ...zap.Field) 
 	}
 }
 
-// logRefusal logs a login that was refused for its name or password, or because too many
-// others wait. The password is in no line.
+// logRefusal logs a login that was refused for its name or password, or because too many others
+// wait. It never logs the password.
 func (s *Service) logRefusal(a access.CallInfo, user string, err error) {
 	if errors.Is(err, errs.AuthFailed) || errors.Is(err, errs.NoPasswordUser) || errors.Is(err, password.ErrBusy) {
 		s.logins.warn(s.c.Logger, "login refused", zap.String("user-name", user[:min(len(user), loggedName)]),
@@ -61,8 +61,9 @@ func (s *Service) logRefusal(a access.CallInfo, user string, err error) {
 // be anything.
 const loggedName = 128
 
-// answerSwitch returns an answer to c, which switches authentication on or off. The answer logs
-// the address and the user, because the call has ended by then.
+// answerSwitch returns the function that logs and answers c, a call that switches
+// authentication on or off. It captures the address and the user now, because the call may have
+// ended when the function runs.
 func (s *Service) answerSwitch(c *rpc.Call, message string) func(*Service, *rpc.Call, *machine.Result) {
 	fields := []zap.Field{zap.String("remote-address", c.Conn().RemoteAddr().String())}
 	if user := s.access.UserName(c); user != "" {

@@ -135,11 +135,11 @@ func (s *Service) answerWholeHash(c *rpc.Call) {
 	}
 }
 
-// leastInUse is the size of the data beside the keys: the members, the users, the applied
-// index.
+// leastInUse is the smallest size that inUse reports. It stands for the data other than keys:
+// the members, the users, the applied index.
 const leastInUse = 4 << 10
 
-// inUse returns the size of all records that are not compacted.
+// inUse returns the size of all records that are not compacted, but at least leastInUse.
 func inUse(view *machine.View) int64 { return max(view.Keys.InUse, leastInUse) }
 
 // defragment serves Maintenance.Defragment. The answer comes when the files of the

@@ -50,6 +50,6 @@ func (s *Service) transferLeadership(ctx context.Context, to uint64) error {
 const (
 	// transferTimeout bounds a transfer of leadership.
 	transferTimeout = 5 * time.Second
-	// transferLook is the time between two looks at the leader.
+	// transferLook is the time between two checks whether the target leads.
 	transferLook = 5 * time.Millisecond
 )

@@ -22,5 +22,5 @@ func (s *Service) TimeToLiveHere(ctx context.Context, id int64, keys bool) (*etc
 	return s.lessor.TimeToLiveHere(ctx, id, keys)
 }
 
-// LeaseCounts returns the present values.
+// LeaseCounts returns the lease counters.
 func (s *Service) LeaseCounts() lessor.Counts { return s.c.Leases.Counts() }

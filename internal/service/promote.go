@@ -33,7 +33,7 @@ func (s *Service) memberPromote(ctx context.Context, stream *rpc.Stream) error {
 // promotion.
 //
 // The answer of the leader may be lost after it has proposed the promotion. So the call also
-// succeeds if the learner has become a voter since its beginning. If the outcome stays
+// succeeds if the learner has become a voter since the call began. If the outcome stays
 // unknown, the error is errs.Timeout, and the caller may try again.
 func (s *Service) Promote(ctx context.Context, id uint64, authorization string) error {
 	before, _ := s.c.Machine.View().Members.Get(id)
@@ -131,10 +131,9 @@ func (s *Service) promoteHere(ctx context.Context, id uint64) error {
 	}
 }
 
-// awaitReady returns nil when the learner has enough of the log. The progress that the
-// leader publishes is that of its last tick, so a learner that has just caught up seems
-// to lag. Before it refuses a learner, awaitReady therefore judges by the progress of
-// several more ticks.
+// awaitReady returns nil when the learner has enough of the log. The progress that the leader
+// publishes is that of its last tick, so a learner that has just caught up seems to lag. Before
+// it refuses a learner, awaitReady therefore polls the progress for several more ticks.
 func (s *Service) awaitReady(ctx context.Context, id uint64) error {
 	patience := time.NewTimer(min(s.c.Watch.ElectionTimeout, longestJudgement))
 	defer patience.Stop()
@@ -156,7 +155,7 @@ func (s *Service) awaitReady(ctx context.Context, id uint64) error {
 }
 
 const (
-	// readyLook is the time between two looks at a learner's progress.
+	// readyLook is the time between two checks of a learner's progress.
 	readyLook = 10 * time.Millisecond
 	// longestJudgement limits the wait for a learner's progress if the election timeout is
 	// long.
@@ -189,11 +188,10 @@ func (s *Service) ready(id uint64) error {
 	return nil
 }
 
-// readyShare is the part of the leader's log that a learner must have to be promoted.
+// readyShare is the fraction of the leader's log that a learner must have to be promoted.
 const readyShare = 0.9
 
-// promotions counts the promotions that this member was asked for as the leader, by
-// outcome.
+// promotions counts the promotions requested from this member as the leader, by outcome.
 type promotions struct {
 	mu struct {
 		sync.Mutex

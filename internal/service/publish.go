@@ -13,8 +13,8 @@ import (
 	"etcd.alt/internal/auth"
 )
 
-// Announce publishes this member's name and client URLs through the log, unless the cluster has
-// them. It retries until the log takes them or ctx ends.
+// Announce publishes this member's name and client URLs through the log, unless the cluster
+// already has them. It retries until they are applied or ctx ends.
 func (s *Service) Announce(ctx context.Context, name string, clientURLs []string) error {
 	for {
 		members := s.c.Machine.View().Members
@@ -71,7 +71,7 @@ func (s *Service) EndDowngrade(ctx context.Context) error {
 // Leads reports whether this member is the leader.
 func (s *Service) Leads() bool { return s.c.Replica.Status().Leader == s.c.MemberID }
 
-// Compact compacts the history before revision. It does not wait for the space.
+// Compact compacts the history before revision. It does not wait until the space is freed.
 // Errors: errs.Compacted, errs.FutureRev, errs.Corrupt, failures to propose.
 func (s *Service) Compact(ctx context.Context, revision int64) error {
 	return s.proposeAndWait(ctx, &etcdserverpb.InternalRaftRequest{Compaction: &etcdserverpb.CompactionRequest{Revision: revision}})

@@ -52,7 +52,7 @@ func checkRangeStream(r *etcdserverpb.RangeRequest) error {
 	switch {
 	case len(r.Key) == 0:
 		return errs.EmptyKey
-	case r.SortOrder != etcdserverpb.RangeRequest_NONE: // without an order, the target has no effect
+	case r.SortOrder != etcdserverpb.RangeRequest_NONE: // a sort target alone is accepted, and sorts ascending
 		return errs.StreamSortOrder
 	case r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0:
 		return errs.StreamRevisionFilter
@@ -63,8 +63,7 @@ func checkRangeStream(r *etcdserverpb.RangeRequest) error {
 // errStreamReplaced ends a stream if a snapshot has replaced the state after a part was sent.
 var errStreamReplaced = status.Error(codes.Unavailable, "etcdserver: the member has installed a snapshot and cannot continue this stream; repeat the request")
 
-// sendParts sends a listing. If it returns an error that means an outdated view, nothing was
-// sent.
+// sendParts sends a listing. If outdated is true for its error, nothing was sent.
 func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.View, r *etcdserverpb.RangeRequest) error {
 	l, err := view.List(r, listBudget)
 	if err != nil {
@@ -109,8 +108,8 @@ func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.
 	return stream.Send(encoded(appendPart(nil, appendRange(last, &mvcc.Result{Count: l.Count, More: l.More}))))
 }
 
-// nextPart returns the number of keys for the next part, so that its size approaches that of a
-// large request.
+// nextPart returns the number of keys for the next part, so that its size approaches most
+// bytes. keys and bytes describe the previous part.
 func nextPart(keys, bytes, most int) int {
 	switch {
 	case bytes < most/2:
@@ -127,7 +126,7 @@ func appendPart(b, fields []byte) []byte {
 	return protowire.AppendBytes(b, fields)
 }
 
-// toStatus returns err as the handler of a stream must return it.
+// toStatus converts err to a gRPC status error, which stream handlers must return.
 func toStatus(err error) error {
 	if err == nil {
 		return nil

@@ -27,9 +27,9 @@ func (s *Service) mayAddVoter() error {
 	return nil
 }
 
-// mayAddLearner returns an error if the cluster could not bear one more voter that is
-// down: a learner is added to become a voter. A voter that is alone may add one at any
-// time.
+// mayAddLearner returns an error if the cluster would lose its quorum with one more voter that
+// is down, because a learner is added to become a voter. A cluster with a single voter may
+// always add a learner.
 func (s *Service) mayAddLearner() error {
 	voters, _ := s.voters(0)
 	if !s.c.StrictReconfig || len(voters) == 1 || s.connected(voters) >= quorumWithOneMore(voters) {
@@ -57,7 +57,7 @@ func (s *Service) mayRemove(id uint64) error {
 		return errs.MemberNotEnoughStarted
 	}
 	if id != s.c.MemberID && s.c.Peers.ActiveSince(id).IsZero() {
-		return nil // without a member that is down, the quorum is easier to reach
+		return nil // removing a member that is down cannot endanger the quorum
 	}
 	if s.connected(rest) < quorum {
 		return errs.Unhealthy
@@ -65,7 +65,8 @@ func (s *Service) mayRemove(id uint64) error {
 	return nil
 }
 
-// voters returns the voters except one, and the number of them that have ever started.
+// voters returns the IDs of the voters other than except, and the number of them that have ever
+// started.
 func (s *Service) voters(except uint64) (ids []uint64, started int) {
 	for _, m := range s.c.Machine.View().Members.Members {
 		if m.Learner || m.ID == except {
@@ -79,8 +80,8 @@ func (s *Service) voters(except uint64) (ids []uint64, started int) {
 	return ids, started
 }
 
-// connected counts this member and the members that have been connected to it for at least
-// steadyFor.
+// connected counts the members in ids that have been connected to this member for at least
+// steadyFor. This member counts if it is in ids.
 func (s *Service) connected(ids []uint64) (n int) {
 	for _, id := range ids {
 		since := s.c.Peers.ActiveSince(id)

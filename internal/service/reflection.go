@@ -20,10 +20,10 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// reflection describes the served services, under the names of the wire. The descriptors are
-// made at the first request, because few members ever get one.
+// reflection implements gRPC server reflection, with the service names used on the wire. The
+// descriptors are made at the first request, because few members ever get one.
 type reflection struct {
-	services []string // served, in order
+	services []string // names of the served services, sorted
 	registry func() (*protoregistry.Files, error)
 }
 
@@ -52,13 +52,13 @@ func withReflection(methods []rpc.Method) []rpc.Method {
 	return methods
 }
 
-// serve answers requests until the client closes its half.
+// serve answers requests until the client half-closes the stream.
 func (r *reflection) serve(stream *rpc.Stream) error {
 	registry, err := r.registry()
 	if err != nil {
 		return err
 	}
-	sent := map[string]bool{} // paths of the files that this stream has got
+	sent := map[string]bool{} // paths of the files already sent on this stream
 	for {
 		req := &reflectionpb.ServerReflectionRequest{}
 		switch err := receive(stream, req); {

@@ -10,9 +10,9 @@ import (
 
 // replicated describes a request that goes into the log as the client has sent it.
 type replicated struct {
-	field protowire.Number // of the replicated request
+	field protowire.Number // its field number in InternalRaftRequest
 	kind  machine.Kind     // for metrics
-	// message returns an empty request, for those that administer serves; otherwise nil.
+	// message returns an empty request. It is set only for the requests that administer serves.
 	message func() authRequest
 }
 

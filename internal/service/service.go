@@ -43,7 +43,7 @@ type Config struct {
 	Answers *Answers
 	// ClusterID and MemberID are in every response header.
 	ClusterID, MemberID uint64
-	// FirstID is the first request ID to use; see proposer.FirstRequestID.
+	// FirstID is the initial value of the request ID counter; see proposer.FirstRequestID.
 	FirstID uint64
 	// MaxRequestBytes limits a replicated request, MaxTxnOps each list of a transaction.
 	MaxRequestBytes, MaxTxnOps int
@@ -71,12 +71,12 @@ type Config struct {
 	// SlowReads receives slow reads for the log. The zero value disables that.
 	SlowReads SlowReads
 	// Admitted, if set, is called after the access check of a request and before its proposal.
-	// Tests change users there.
+	// Tests use it to change users at that point.
 	Admitted func()
 	Logger   *zap.Logger
 }
 
-// Peers has what a member needs from the other members.
+// Peers has the functions through which a member reaches the other members.
 type Peers struct {
 	// ActiveSince returns since when a member has been connected; zero if it is not.
 	ActiveSince func(id uint64) time.Time
@@ -107,7 +107,7 @@ type Service struct {
 	keepAlives   keepAlives
 	logins       authLog
 	barrierBytes atomic.Int64
-	heavy        atomic.Int64 // running writes that count for maxHeavyWrites
+	heavy        atomic.Int64 // running writes that count towards maxHeavyWrites
 	// Large replies wait for their turns.
 	answers, leaders, lists replyTurns
 	snapshots               chan struct{} // has one element for each snapshot that is being sent
@@ -142,7 +142,7 @@ func New(c Config) *Service {
 	return s
 }
 
-// Drain announces that the member is about to stop. Streams without an end of their own end,
+// Drain announces that the member is about to stop. Long-lived streams, such as watches, end,
 // and the health status is NOT_SERVING. Hashes fail; other calls are served until Close.
 func (s *Service) Drain() { s.drained.Do(func() { close(s.drain) }) }
 
@@ -225,7 +225,7 @@ func (s *Service) Methods() []rpc.Method {
 type request interface{ UnmarshalVTUnsafe([]byte) error }
 
 // decode decodes the payload into r. r aliases the payload and must not outlive the handler. If
-// that fails, decode answers the call.
+// decoding fails, decode answers the call and returns false.
 func decode(c *rpc.Call, r request) bool {
 	return decoded(c, r.UnmarshalVTUnsafe(c.Payload())) && access.AuditRequest(c, r)
 }
@@ -240,8 +240,9 @@ func decoded(c *rpc.Call, err error) bool {
 // fail answers a call with the status of err.
 func fail(c *rpc.Call, err error) { c.Fail(statusOf(err)) }
 
-// statusOf returns the status of an error. A member whose store has failed is about to stop,
-// and its log has the reason. Clients are told to try another member.
+// statusOf returns the status of an error. If the store has failed, the member is about to
+// stop, and its log has the reason. Clients then get errs.Stopped, so that they try another
+// member.
 func statusOf(err error) (codes.Code, string) {
 	if errors.Is(err, store.ErrDead) {
 		err = errs.Stopped
@@ -318,8 +319,8 @@ func (p *proposed) Done(result any, err error) {
 	p.service.c.Answers.add(p.call)
 }
 
-// authChanged reports whether a proposal was refused because users have changed between the two
-// access checks.
+// authChanged reports whether a proposal was refused because users have changed between the
+// access checks at its proposal and at its application.
 func (s *Service) authChanged(err error, by auth.Subject) bool {
 	return errors.Is(err, errs.AuthOldRevision) || by.Revision == 0 && errors.Is(err, errs.UserEmpty)
 }
@@ -382,7 +383,7 @@ func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, 
 }
 
 // noteProposal counts a finished proposal. A request that was applied and then refused counts
-// as answered.
+// as successful.
 func (s *Service) noteProposal(c *rpc.Call, kind machine.Kind, err error) {
 	lost := err != nil && isLost(err)
 	if lost {
@@ -426,8 +427,8 @@ func (b *barrier) fail(err error) {
 }
 
 // linearizable calls read, which answers c, when the published state has all writes that were
-// acknowledged before. If that fails, c gets the error, and failed, which may be nil, counts
-// it.
+// acknowledged before. If the barrier fails, it passes the error to failed, unless that is nil,
+// and answers c with the error.
 func (s *Service) linearizable(c *rpc.Call, read func(), failed func(error)) {
 	if s.c.Replica.CanReadLocally() {
 		read()
@@ -444,7 +445,7 @@ func (s *Service) linearizable(c *rpc.Call, read func(), failed func(error)) {
 const maxBarrierBytes = 16 << 20
 
 // afterBarrier calls do when this member has applied everything that was acknowledged before
-// the call. It does not start a call that has ended meanwhile.
+// the call. It skips do if the call has ended while it waited.
 func (s *Service) afterBarrier(c *rpc.Call, do func()) {
 	if s.c.Replica.CanReadLocally() {
 		do()

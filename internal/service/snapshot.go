@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	// snapshotBlob is the size of the file's part in one message.
+	// snapshotBlob is the maximum number of file bytes in one message.
 	snapshotBlob = 32 << 10
 	// maxSnapshots limits the snapshots that are sent at the same time; other calls wait. Each
-	// keeps files that the store would delete.
+	// pins files that the store would otherwise delete.
 	maxSnapshots = 4
 	// longestSnapshot is the time limit of a call.
 	longestSnapshot = 24 * time.Hour
@@ -71,8 +71,9 @@ func (s *Service) snapshot(ctx context.Context, stream *rpc.Stream) error {
 	return nil
 }
 
-// mayHave returns the reason to deny a caller a snapshot that was made for it, or nil. The call
-// may have waited since its access check. The state that is checked is not older than the file.
+// mayHave returns the reason why the caller may not receive file, or nil. The call may have
+// waited since its access check, so mayHave repeats the check in a state at least as new as the
+// file.
 func (s *Service) mayHave(ctx context.Context, who access.Credential, file *state.Backup) error {
 	index, _ := file.Position()
 	for s.c.Machine.View().Applied < index { // the entry is about to be published

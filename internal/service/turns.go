@@ -8,16 +8,16 @@ import (
 )
 
 // A large reply waits in memory until its client has read it. These constants limit how many
-// replies of a connection are sent at the same time. The others wait without memory.
+// replies of a connection are sent at the same time. The others wait before they are built.
 const (
-	maxAnswers = 32 // of transactions, deletes and puts: 64 KiB each
-	maxLeaders = 32 // of Election.Leader: one record each
-	maxLists   = 8  // of leases, or of the keys on one: whole
+	maxAnswers = 32 // replies to transactions, deletes and puts; each holds 64 KiB
+	maxLeaders = 32 // replies to Election.Leader; each holds one record
+	maxLists   = 8  // lists of leases or of a lease's keys; each is held completely
 )
 
 // replyTurns limits the large replies of each connection that are made at the same time.
 type replyTurns struct {
-	most  int // for each connection
+	most  int // limit per connection
 	mu    sync.Mutex
 	conns map[*rpc.Conn]*replyTurn
 }

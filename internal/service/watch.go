@@ -32,7 +32,7 @@ type WatchConfig struct {
 	// Budget limits the bytes of responses that wait in a stream. The limit is lower if there
 	// are very many streams. The default is 256 KiB.
 	Budget int
-	// Fragment is the size below which responses are split for watchers that allow it. The
+	// Fragment is the size at which responses are split, for watchers that allow it. The
 	// default is 2 MiB.
 	Fragment int
 }
@@ -53,8 +53,8 @@ func (c WatchConfig) withDefaults() WatchConfig {
 	return c
 }
 
-// controlBytes is how much the answers to requests may exceed the budget of a stream before its
-// next request is read.
+// controlBytes is how far the answers to requests may exceed the budget of a stream. Beyond
+// that, the stream's next request is not read.
 const controlBytes = 64 << 10
 
 // watches has the streams of watchers, the hub and its goroutines.
@@ -100,8 +100,8 @@ func (w *watches) close() {
 	w.runner.Close()
 }
 
-// leaderlessLooks is the number of checks in a row without a leader that ends the streams that
-// require one.
+// leaderlessLooks is the number of consecutive checks without a leader after which streams that
+// require one are ended.
 const leaderlessLooks = 3
 
 // routineKeep calls the hub's Tick, and ends streams when the leader is gone or the member
@@ -136,17 +136,17 @@ func (w *watches) routineKeep(s *Service) {
 	}
 }
 
-// A delivery costs one write for each connection, for one event as for ten. After an expensive
-// delivery, the hub therefore rests to gather more events. It rests restShare times as long as
-// the delivery took, but at most longestRest, which clients do not notice. Rests below
-// shortestRest are left out, because timers are not that exact.
+// A delivery costs one write for each connection, regardless of the number of events. After an
+// expensive delivery, the hub therefore rests to gather more events. It rests restShare times
+// as long as the delivery took, but at most longestRest, which clients do not notice. Rests
+// below shortestRest are left out, because timers are not that exact.
 const (
 	restShare    = 10
 	shortestRest = 500 * time.Microsecond
 	longestRest  = 2 * time.Millisecond
 )
 
-// stepAndRest is the hub's Pace.
+// stepAndRest implements watch.Pace.
 func stepAndRest(step func(), stop <-chan struct{}) {
 	began := time.Now()
 	step()
@@ -212,8 +212,8 @@ type watchStream struct {
 	why   error
 }
 
-// serve reads requests until the client closes its half. It then waits for the end of the call,
-// because the client may continue to receive.
+// serve reads requests until the client half-closes the stream. It then waits for the end of
+// the call, because the client may continue to receive.
 func (ws *watchStream) serve(ctx context.Context) error {
 	for {
 		if err := ws.controlRoom(ctx); err != nil {
@@ -322,7 +322,7 @@ func (ws *watchStream) Writable(ready func()) bool {
 // Flush implements watch.Sink.
 func (ws *watchStream) Flush() { ws.rpc.Flush() }
 
-// End implements watch.Sink. The first reason counts.
+// End implements watch.Sink. Only the first call has an effect.
 func (ws *watchStream) End(why error) {
 	ws.once.Do(func() {
 		ws.why = why

@@ -58,9 +58,9 @@ func (w *workers) do(c *rpc.Call, run func()) bool {
 	return true
 }
 
-// enqueue does the same as do for callers that must not block or answer c, and for calls that a
-// worker had before. There is always room for these. After the workers have stopped it does
-// nothing: the server then ends the call.
+// enqueue is like do, but ignores the queue limit and never answers c. It is for callers that
+// must not block or answer c, and for calls that return to the queue. After the workers have
+// stopped it does nothing: the server then ends the call.
 func (w *workers) enqueue(c *rpc.Call, run func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -11,14 +11,14 @@ type batch struct {
 	events   []event
 	matches  []match // the watchers' lists of events, linked by next
 	watchers []*watcher
-	streams  []*Stream // of the watchers; CatchUp does not use it
+	streams  []*Stream // the streams of the watchers; CatchUp does not use it
 	arena    []byte    // the encoded events
 	out      []byte    // the encoded responses; only CatchUp uses it
 }
 
 // event is an encoded event, with and without the previous record.
 type event struct {
-	change *mvcc.Change // CatchUp does not keep it
+	change *mvcc.Change // nil in the batches of CatchUp
 	plain  []byte
 	full   []byte // nil if no watcher wants the previous record
 	wanted bool   // a watcher wants the previous record

@@ -17,8 +17,8 @@ import (
 //   - read: it reads a slice of the history from the store, from the lowest w.next on.
 //   - tell: it sends the events, as far as the client has room, and advances w.next.
 
-// Bounds of one slice: bytes of events that it has, bytes of records and revisions that are read
-// for it. One revision is always read completely.
+// Limits of one slice: the bytes of its events, the bytes of records read, and the revisions
+// read. One revision is always read completely.
 const (
 	sliceBytes     = 64 << 10
 	sliceRead      = 2 << 20
@@ -27,11 +27,11 @@ const (
 
 // finding is a slice of the history for some lagging watchers.
 type finding struct {
-	batch  *batch     // while CatchUp runs
-	joined uint64     // joined of the stream when index was built
+	batch  *batch     // set only while CatchUp runs
+	joined uint64     // the value of Stream.joined when index was built
 	list   []*watcher // the watchers in index
 	index  *index
-	bytes  int // events found so far
+	bytes  int // size of the records of the events found so far
 
 	view *mvcc.View
 	from int64
@@ -193,12 +193,13 @@ func (f *finding) end(h *Hub) {
 	f.batch, f.last, f.view = nil, nil, nil
 }
 
-// errTooMuch means that a revision has more events for all watchers than may be held in memory
-// at once.
+// errTooMuch means that a slice has more events for all watchers than may be held in memory at
+// once.
 var errTooMuch = errors.New("watch: too many events for too many watchers")
 
-// read reads a slice with at most most matches, if possible. It does not lock the hub: CatchUp
-// owns lagging watchers, except for their cancellation, which read ignores.
+// read reads a slice and returns the revision after it. With several watchers, it returns
+// errTooMuch if the number of matches exceeds most. It does not lock the hub: CatchUp owns
+// lagging watchers, except for their cancellation, which read ignores.
 func (f *finding) read(most int) (next int64, err error) {
 	b := f.batch
 	if f.index == nil {

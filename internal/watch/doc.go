@@ -2,7 +2,7 @@
 //
 //   - The Hub takes the changes from the state machine and delivers each to the
 //     watchers of its key. Its position is the last revision that was delivered.
-//   - A Stream is a set of watchers whose responses go to one Sink: the stream of a
+//   - A Stream is a set of watchers that send responses to one Sink: the stream of a
 //     client, with a limited buffer.
 //   - A watcher is live if it has got everything up to the position. Otherwise it
 //     lags, and has a cursor: the next revision that it needs.
@@ -11,15 +11,15 @@
 //
 // Live: Take appends the changes of a batch to the inbox, on the goroutine that applies
 // entries. Step runs on another goroutine. It finds the watchers of each change, encodes each
-// event once, and offers each stream the responses of its watchers. It never blocks. If a
-// stream has no room, all its watchers lag from the first revision that they did not get. All
-// watchers lag if the inbox overflows, or if a snapshot replaces the state.
+// event once, and offers each stream the responses of its watchers. It never waits for a
+// client. If a stream has no room, all its watchers lag from the first revision that they did
+// not get. All watchers lag if the inbox overflows, or if a snapshot replaces the state.
 //
 // Lagging: CatchUp reads the history from the store, beginning at the lowest cursor of the
-// stream's lagging watchers. It reads one slice at a time and offers the events. If there is no
-// room, it continues when there is. A watcher whose cursor has passed the position is live
-// again. That is decided under the lock with which Step delivers. A watcher whose cursor is
-// below the compacted revision is cancelled.
+// stream's lagging watchers. It reads one slice at a time and offers the events. If the sink is
+// full, it resumes when there is room. Once a cursor has passed the position, its watcher is
+// live again. That is decided under the lock with which Step delivers. If a cursor is below the
+// compacted revision, its watcher is cancelled.
 //
 // # Invariants
 //
@@ -32,6 +32,6 @@
 //     watchers that it covers.
 //   - If its client does not read, a stream costs no more than the buffer of its sink.
 //
-// A Hub has no clock and no goroutine. A member uses Run, which has both. The simulator calls
-// Step, CatchUp and Tick itself.
+// A Hub has no clock and no goroutine. A member starts the goroutines with Run, and calls Tick
+// from a timer of its own. The simulator calls Step, CatchUp and Tick itself.
 package watch

@@ -38,8 +38,8 @@ func (o Options) withDefaults() Options {
 }
 
 // Hub delivers changes to watchers. The goroutine that applies entries calls Take and Replaced.
-// Only one goroutine at a time may call Step, and only one Tick. CatchUp and the methods of a
-// Stream may be called on any goroutine.
+// Only one goroutine at a time may call Step, and the same holds for Tick. CatchUp and the
+// methods of a Stream may be called on any goroutine.
 type Hub struct {
 	o       Options
 	active  atomic.Bool // there are watchers
@@ -49,7 +49,7 @@ type Hub struct {
 	largest int // limit of the bytes of a response
 	matches int // limit of the pairs (event, watcher) in one batch
 
-	events atomic.Uint64 // delivered to sinks
+	events atomic.Uint64 // number of events delivered to sinks
 	spare  sync.Pool     // of *batch, for CatchUp
 
 	mu struct {
@@ -63,9 +63,9 @@ type Hub struct {
 		streams  set
 		asking   set    // streams that wait for a progress response
 		notified set    // streams with watchers that want regular progress responses
-		batches  uint64 // so far
+		batches  uint64 // number of batches so far
 		watchers int    // including dead ones with IDs still in use
-		bytes    int64  // of their memory
+		bytes    int64  // memory use of these watchers
 		slow     int    // watchers that lag
 	}
 
@@ -113,7 +113,8 @@ const (
 	stepBytes   = 64 << 10
 )
 
-// Step delivers the changes of the inbox. It never blocks.
+// Step delivers the changes of the inbox. It never waits for a client, but may read previous
+// records from the disk.
 func (h *Hub) Step() {
 	all, lost := h.inbox.take()
 	if lost > 0 {
@@ -156,7 +157,7 @@ func (h *Hub) loseLocked(revision int64) {
 	h.arriveLocked(revision)
 }
 
-// arriveLocked ends the delivery that began when ahead was set.
+// arriveLocked advances the position to revision and resets ahead to it, which ends a delivery.
 func (h *Hub) arriveLocked(revision int64) {
 	h.mu.position = max(h.mu.position, revision)
 	h.mu.ahead = h.mu.position
@@ -198,7 +199,7 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 	h.mu.batches++
 	b := &h.batch
 	b.reset(h.mu.batches)
-	waiting := 0 // the streams before this one were flushed
+	waiting := 0 // index of the first stream that was not flushed yet
 	if h.collectLocked(changes) && h.completeLocked() {
 		for i, s := range b.streams {
 			if h.offered >= flushBytes {
@@ -221,7 +222,7 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 }
 
 // finishLocked sends the progress responses that have waited for the new position. It unlocks the
-// hub, and flushes the streams with responses: these and the given ones.
+// hub, and flushes the streams that got such a response, and the given streams.
 func (h *Hub) finishLocked(streams []*Stream) {
 	h.flushes = append(h.flushes[:0], streams...)
 	for i := len(h.mu.asking.list) - 1; i >= 0; i-- { // backwards, because a stream leaves the list when it is answered
@@ -303,8 +304,8 @@ func (h *Hub) completeLocked() bool {
 }
 
 const (
-	// largestResponse is the limit of clients, which read the length of a message as a signed
-	// number.
+	// largestResponse is the most that clients accept, because they read the length of a
+	// message as a signed number.
 	largestResponse = math.MaxInt32 - 1<<16
 	// chunkBytes is the size of one HTTP/2 frame.
 	chunkBytes = 16 << 10
@@ -316,7 +317,8 @@ const (
 )
 
 // deliverLocked offers a stream the responses of its watchers in the batch. It returns false if
-// the stream has no room. Watchers that have got their events begin after to then.
+// the stream has no room, or if a response exceeds liveBytes. Each watcher that has received
+// its events continues at revision to+1.
 func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 	b, header := &h.batch, s.sink.Header()
 	slices.Reverse(s.touched) // eachLocked has found them backwards

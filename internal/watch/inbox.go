@@ -8,8 +8,8 @@ import (
 
 // inbox has the changes that Step has not delivered yet.
 type inbox struct {
-	limit  int           // of the records
-	signal chan struct{} // of capacity 1: the inbox has something new
+	limit  int           // limit of mu.bytes
+	signal chan struct{} // capacity 1; signals new or dropped changes
 
 	mu struct {
 		sync.Mutex
@@ -21,7 +21,7 @@ type inbox struct {
 	}
 }
 
-// changeOverhead is the memory of a change beside its record.
+// changeOverhead is the memory use of a change, excluding its record.
 const changeOverhead = 96
 
 func (in *inbox) put(changes []mvcc.Change) {

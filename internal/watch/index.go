@@ -23,10 +23,11 @@ func (x *index) add(w *watcher) (g *group, slot int) {
 	return g, len(g.watchers) - 1
 }
 
-// place adds a watcher that will be removed again. A watcher has one place.
+// place adds a watcher and records its group and slot, which remove needs. A watcher can be
+// placed in only one index.
 func (x *index) place(w *watcher) { w.group, w.slot = x.add(w) }
 
-// remove removes a watcher from its place.
+// remove removes a watcher that was added with place.
 func (x *index) remove(w *watcher) {
 	g := w.group
 	end := len(g.watchers) - 1

@@ -10,16 +10,16 @@ import (
 )
 
 // Sink receives the responses of a stream. Each message has the prefix of gRPC: a zero byte and
-// four bytes of length. The sink must not keep the slices. All methods except End and Flush are
-// called under the hub's lock: they must not call the hub and must not block. End and Flush may
-// wait for locks of their own.
+// four bytes of length. The sink must not keep the slices. All methods except End and Flush may
+// be called under the hub's lock: they must not call the hub and must not block. End and Flush
+// may wait for locks of their own.
 type Sink interface {
 	// Header returns the present header fields.
 	Header() Header
 	// Offer accepts n messages, or returns false if the buffer is too full.
 	Offer(messages []byte, n int) bool
-	// Push accepts a message even if the buffer is full. There is one for each request of the
-	// client; the caller limits those.
+	// Push accepts a message even if the buffer is full. It is used for answers to requests of
+	// the client, which the caller limits, and for cancellations of watchers.
 	Push(message []byte)
 	// Writable reports whether there is room for many messages. If not, the sink calls ready
 	// later, when there is. It must not call ready from within Writable.
@@ -50,20 +50,20 @@ type Stream struct {
 
 	asked     bool // the client waits for a progress response
 	askedAt   int64
-	ahead     int64         // a watcher begins at this revision: no progress response below it
+	ahead     int64         // a watcher's future start revision, which delays the progress response
 	notifiers int           // watchers that want regular progress responses
 	due       time.Duration // time of the next regular progress response
 
 	batch   uint64 // the last batch with events for this stream
 	touched []*watcher
 
-	// The fields from here on belong to CatchUp, which runs once per stream at a time.
+	// The fields from here on belong to CatchUp, which never runs concurrently for one stream.
 	found *finding
 	share int
 }
 
-// Open opens a stream. If a watcher allows fragments, its responses are split below fragment
-// bytes. The caller closes the stream.
+// Open opens a stream. If a watcher allows fragments, its responses are split when they reach
+// fragment bytes. The caller closes the stream.
 func (h *Hub) Open(sink Sink, fragment int) *Stream {
 	s := &Stream{h: h, sink: sink, fragment: fragment, watchers: map[int64]*watcher{}}
 	s.ready = func() { h.lagging.push(s) }
@@ -90,7 +90,7 @@ func (s *Stream) Close() {
 	s.lagging = nil
 }
 
-// Reasons for refusing a watcher. The texts are upstream's where upstream has the case.
+// Reasons for refusing a watcher. The texts are upstream's where upstream has the same error.
 const (
 	reasonDuplicate = "mvcc: duplicate watch ID provided on the WatchStream"
 	reasonEmpty     = "mvcc: watcher range is empty"
@@ -103,7 +103,7 @@ const refusedID = -1
 var ErrRefused = errors.New("watch: refused")
 
 // Create creates a watcher. If that is not possible, the client gets a response with the
-// reason, and the caller errs.Compacted or ErrRefused.
+// reason, and Create returns errs.Compacted or ErrRefused.
 func (s *Stream) Create(r Request) (refused error) {
 	w := newWatcher(s, r)
 	s.control(func(view *mvcc.View) *control {
@@ -287,8 +287,8 @@ func (s *Stream) forgetLocked(w *watcher) {
 	}
 }
 
-// fewLeft is how many cancelled watchers may remain in the list of lagging ones. If there are
-// more, they may be at most half of the list. CatchUp removes them, but may not run for long.
+// The list of lagging watchers is rebuilt when its cancelled watchers exceed both fewLeft and
+// half of the list. CatchUp removes them, too, but a long time may pass before it runs.
 const fewLeft = 64
 
 // leaveLaggingLocked is called for a lagging watcher that was cancelled. CatchUp may be reading

@@ -29,8 +29,8 @@ func compareEnds(s, o span) int {
 }
 
 // tree is a set of spans, each with a group of watchers. It is a treap in the order of the
-// spans. Each node has the greatest end in its subtree, so that a search for the spans around a
-// key visits few others.
+// spans. Each node has the greatest end in its subtree, so that a search for the spans that
+// contain a key visits few others.
 type tree struct {
 	root *node
 	dice uint64
@@ -38,7 +38,7 @@ type tree struct {
 
 type node struct {
 	span        span
-	last        span // with the greatest end in the subtree
+	last        span // the span with the greatest end in the subtree
 	group       group
 	rank        uint64 // at least the rank of each child
 	left, right *node
@@ -56,7 +56,7 @@ func (t *tree) at(s span) *group {
 			return &n.group
 		}
 	}
-	// A step of a xorshift generator. Clients cannot predict it.
+	// A step of a xorshift generator. The seed is fixed, so the ranks are deterministic.
 	if t.dice == 0 {
 		t.dice = 0x9e3779b97f4a7c15
 	}

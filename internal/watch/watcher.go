@@ -23,8 +23,9 @@ type Request struct {
 	Fragment bool
 }
 
-// watcher is a watcher of a stream. The hub's lock guards it, except for the fields of a batch.
-// Those belong to Step while the watcher is live, and to CatchUp while it lags.
+// watcher is a watcher of a stream. The hub's lock guards it, except for the fields batch,
+// first, last and revision. Those belong to Step while the watcher is live, and to CatchUp
+// while it lags.
 type watcher struct {
 	stream *Stream
 	id     int64
@@ -34,8 +35,8 @@ type watcher struct {
 	noPut, noDelete, prev, notify, fragment bool
 
 	live bool
-	dead bool // cancelled; its ID is still in use after a compaction
-	told bool // it has got something since the last progress response
+	dead bool // cancelled; if a compaction was the cause, its ID stays in use
+	told bool // it has received events since a regular progress response was last due
 	// next is the next revision that the watcher needs. It gets nothing below it.
 	next int64
 
@@ -45,7 +46,7 @@ type watcher struct {
 
 	batch       uint64 // number of the last batch with events for it
 	first, last int32  // its list of events in that batch
-	revision    int64  // of the last event
+	revision    int64  // revision of its last event in that batch
 }
 
 func newWatcher(s *Stream, r Request) *watcher {
@@ -88,8 +89,8 @@ func (w *watcher) wants(c *mvcc.Change) bool {
 	return !w.noPut && c.Revision.Main >= w.next
 }
 
-// watcherOverhead is about the memory of a watcher beside its keys, with its places in maps and
-// lists.
+// watcherOverhead is the approximate memory use of a watcher, excluding its keys and including
+// its entries in maps and lists.
 const watcherOverhead = 512
 
 // size returns the memory of a watcher.

@@ -8,11 +8,11 @@ import (
 // recently is how long a request counts as a sign that more will follow.
 const recently = 20 * time.Millisecond
 
-// activity records that requests are handled. The requests read no clock for it. Any goroutine may
-// use it.
+// activity records that requests are handled. Recording a request does not read the clock. It is
+// safe for concurrent use.
 type activity struct {
 	noted atomic.Bool
-	seen  atomic.Pointer[time.Time] // when recent has last found noted set
+	seen  atomic.Pointer[time.Time] // the last time that recent found noted to be true
 }
 
 // note records a request.

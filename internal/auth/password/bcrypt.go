@@ -13,8 +13,8 @@ import (
 
 // This file computes bcrypt (Provos and Mazières, "A Future-Adaptable Password Scheme", USENIX
 // 1999) with a pause after each round. The bcrypt package of golang.org/x/crypto computes a hash
-// without a break: it cannot be cancelled, and beside it the slowest reads take three times as
-// long. The results are the same.
+// without a break: it cannot be cancelled, and while it runs the slowest reads take three times
+// as long. The results are the same.
 
 const (
 	saltBytes   = 16

@@ -12,10 +12,10 @@
 //
 // # Invariants
 //
-//   - At most Parallel hashes are computed at once. The Go scheduler gets one processor more
-//     for each, so that a hash keeps none from other goroutines.
+//   - At most Parallel hashes are computed at once. The Go scheduler gets an extra processor
+//     for each, so that hashes do not starve other goroutines.
 //   - At most Queue calls wait, and at most PerAddress of one address. In a full queue a
-//     new call takes the place of a call of a busier address or user. Without one it fails
+//     new call takes the place of a call of a busier address or user. If none exists, it fails
 //     with ErrBusy.
 //   - A flood from one address delays a call for another user from another address by two
 //     hashes at most. So does a flood for one user.

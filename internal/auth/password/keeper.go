@@ -29,10 +29,10 @@ const (
 
 // Options configure a Keeper. The zero value is usable.
 type Options struct {
-	Cost       int // of new hashes, MinCost to MaxCost; 0: DefaultCost
-	Parallel   int // hashes that are computed at once; 0: as many as there are processors for it
-	Queue      int // calls that wait; 0: 8192
-	PerAddress int // calls that wait of one address; 0: 1024
+	Cost       int // bcrypt cost of new hashes, MinCost to MaxCost; 0: DefaultCost
+	Parallel   int // hashes that are computed at once; 0: GOMAXPROCS/share, at least 1
+	Queue      int // limit of waiting calls; 0: 8192
+	PerAddress int // limit of waiting calls per address; 0: 1024
 }
 
 func (o Options) withDefaults() Options {
@@ -84,7 +84,8 @@ func New(o Options) *Keeper {
 	}
 }
 
-// dummy returns a hash of random bytes. It is not made from a password.
+// dummy returns a well-formed hash with a random salt and digest. It is not made from a
+// password.
 func dummy(cost int) []byte {
 	var random [saltBytes + digestBytes]byte
 	rand.Read(random[:]) // never fails
@@ -104,10 +105,10 @@ func (k *Keeper) Hash(ctx context.Context, user, address, password string) (hash
 	return k.hash([]byte(password), k.options.Cost, k.pause(ctx))
 }
 
-// Compare reports whether password matches the hash that lookup returns. lookup is called
-// when the call has left the queue, and its error is returned. A nil hash stands for an
-// unknown user. That and a hash that is damaged or costs too much take the time of a hash with
-// the configured cost. Other errors are ErrBusy, ErrClosed and that of ctx.
+// Compare reports whether password matches the hash that lookup returns. lookup is called when
+// the call has left the queue, and its error is returned. A nil hash stands for an unknown
+// user. A nil, damaged or too costly hash never matches, but takes as long as a hash with the
+// configured cost. Other errors are ErrBusy, ErrClosed and that of ctx.
 func (k *Keeper) Compare(ctx context.Context, user, address string, lookup func() (hash []byte, err error), password string) (bool, error) {
 	if err := k.acquire(ctx, user, address); err != nil {
 		return false, err
@@ -153,8 +154,8 @@ func (k *Keeper) affordable(hash []byte, most int) bool {
 // the CPU to other threads. It is cheap, and never blocks.
 func (k *Keeper) GiveWay() { k.requests.note() }
 
-// pause returns the function that is called after each round of a hash. It yields the CPU,
-// and returns why the hash is not needed any more.
+// pause returns the function that is called after each round of a hash. It yields the CPU, and
+// returns an error if ctx has ended or the Keeper is closed.
 func (k *Keeper) pause(ctx context.Context) func() error {
 	var cpu yields
 	return func() error {

@@ -12,13 +12,13 @@ import (
 const idle = 10 * time.Second
 
 // processors counts the hashes that may be computed at once in this process, and gives the Go
-// scheduler a processor more for each. Without them a hash would keep a processor from all other
-// goroutines for milliseconds, and the runtime would look for network traffic more seldom. With
+// scheduler an extra processor for each. Without them a hash would keep a processor from all
+// other goroutines for milliseconds, and the runtime would poll the network less often. With
 // them the operating system shares the CPUs among the threads. The count belongs to the process
 // because GOMAXPROCS does.
 var processors struct {
 	sync.Mutex
-	own   int // GOMAXPROCS without ours
+	own   int // GOMAXPROCS without the extra processors
 	extra int
 }
 

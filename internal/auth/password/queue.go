@@ -1,8 +1,7 @@
 package password
 
 // queue holds the waiting calls. A flood of logins comes from few addresses, or it is for few
-// users. So the next call is the one whose address and whose user have both waited longest for
-// a turn.
+// users. So addresses and users take turns: the next call has the oldest waiter.turn.
 //
 // The queue is searched from end to end. That takes microseconds, and a hash takes milliseconds.
 type queue struct {
@@ -13,17 +12,17 @@ type queue struct {
 	clock     int                  // counts turns and new groups
 }
 
-// group is the waiting calls that have something in common, at least one.
+// group counts the waiting calls with the same address, user, or both. It is never empty.
 type group struct {
 	waiting int
-	turn    int // queue.clock when the group had its last turn, or when it came
+	turn    int // queue.clock when the group had its last turn, or was created
 }
 
 // waiter is a call that waits.
 type waiter struct {
 	from, user          string
 	address, name, pair *group
-	admitted            chan error // gets one value: nil if the call may compute; has room for it
+	admitted            chan error // buffered; receives one value, nil if the call may compute
 }
 
 func (q *queue) len() int { return len(q.waiters) }
@@ -38,7 +37,7 @@ func waiting[K comparable](groups map[K]*group, key K) int {
 	return 0
 }
 
-// push adds a call. The first call of an address, or of a user, has the last turn.
+// push adds a call. A new address or user takes its turn after those that already wait.
 func (q *queue) push(user, from string) *waiter {
 	if q.addresses == nil {
 		q.addresses, q.users, q.pairs = map[string]*group{}, map[string]*group{}, map[[2]string]*group{}
@@ -52,7 +51,7 @@ func (q *queue) push(user, from string) *waiter {
 	return w
 }
 
-// join adds a call to a group, and makes the group if it is the first.
+// join adds a call to a group, and creates the group if needed.
 func join[K comparable](groups map[K]*group, key K, clock int) *group {
 	g := groups[key]
 	if g == nil {
@@ -102,8 +101,8 @@ func leave[K comparable](groups map[K]*group, key K) {
 }
 
 // displaced returns the call that must leave so that a new one can enter, or nil if the new one
-// is refused. full means that the whole queue is full, not only the part of the address. These
-// calls leave, the first that there is:
+// is refused. full means that the whole queue is full, not only the share of the address. The
+// first rule that matches selects the call:
 //
 //   - if full, one from an address with more calls than the new one's;
 //   - one from the same address, for a user with more calls from there;
@@ -134,8 +133,8 @@ func (q *queue) displaced(user, from string, full bool) *waiter {
 	})
 }
 
-// busiest returns the call with the greatest numbers, the newest of several, or nil if no first
-// number is greater than least.
+// busiest returns the call for which numbers returns the greatest pair; the newest call wins a
+// tie. It returns nil if no pair has a first number greater than least.
 func (q *queue) busiest(least int, numbers func(*waiter) (int, int)) *waiter {
 	var most *waiter
 	first, second := least+1, 0

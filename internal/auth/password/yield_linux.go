@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// One in share processors may compute hashes at the same time.
+// share divides the number of processors to give the default of Options.Parallel.
 const share = 1
 
 const (
-	// crowded is how long a yield takes if another thread has run meanwhile. It takes less than a
-	// microsecond otherwise.
+	// A yield that takes longer than crowded shows that another thread has run. Otherwise it
+	// takes less than a microsecond.
 	crowded = 20 * time.Microsecond
-	// rest is the pause of a hash that has met another thread. A longer rest slows down many logins
-	// at once on a machine that has nothing else to do.
+	// rest is the pause of a hash after another thread has run. A longer one slows down concurrent
+	// logins on an otherwise idle machine.
 	rest = 150 * time.Microsecond
-	// mostAway limits the time that a hash leaves to other threads, as a multiple of its own. So it
-	// gets a quarter of a busy CPU.
+	// mostAway limits the time that a hash leaves to other threads, as a multiple of its own
+	// running time. So it gets a quarter of a busy CPU.
 	mostAway = 3
 )
 
@@ -29,11 +29,11 @@ type yields struct {
 // writes do not wait behind each round of a hash. Without recent requests it does not rest: an idle
 // runtime sleeps for a millisecond at least, and the other thread is often another hash.
 //
-// sched_yield is a system call that the Go runtime knows of:
-// the runtime stops all goroutines at times, and must not wait for a thread that has yielded.
+// sched_yield is called through Syscall, which notifies the Go runtime: a stop-the-world pause
+// must not wait for a thread that has yielded.
 //
-// The threads of other programs run for milliseconds each. If the hash yielded after each of its rounds
-// of 50 microseconds, a login beside them would take seconds.
+// The threads of other programs run for milliseconds each. If the hash yielded after each of its
+// rounds of 50 microseconds, a login that competes with them would take seconds.
 //
 // A lower priority of the thread would let others run first, too. But it would hold up the whole
 // member then: on a busy machine a thread of the lowest priority does not run for up to a second.

@@ -4,11 +4,11 @@ package password
 
 import "runtime"
 
-// One in share processors may compute hashes at the same time.
+// share divides the number of processors to give the default of Options.Parallel.
 const share = 4
 
 // yields yields the processor after each round of a hash.
 type yields struct{}
 
-// yield lets other goroutines run first. Other threads do not.
+// yield lets other goroutines run first. It does not yield the CPU to other threads.
 func (*yields) yield(*activity) { runtime.Gosched() }

@@ -12,11 +12,11 @@ const (
 	// longest is the size above which a token is refused unread. With a key of 8,192 bits, this
 	// program's tokens have 1.7 KiB.
 	longest = 8 << 10
-	// shortest is the size of three parts with one byte each.
+	// shortest is the length of a token with three parts of one byte each, in base64.
 	shortest = 8
 )
 
-// strict refuses a second encoding of the same bytes.
+// strict refuses non-canonical base64, so that a token has only one encoding.
 var strict = base64.RawURLEncoding.Strict()
 
 // parts has the decoded parts of a token.
@@ -55,8 +55,8 @@ type header struct {
 	alg, kid string
 }
 
-// object is a JSON object with exact names. encoding/json would also accept other spellings for
-// the fields of a struct.
+// object is a JSON object with case-sensitive names. encoding/json ignores case when it decodes
+// into a struct.
 type object map[string]json.RawMessage
 
 // take decodes a member into v. It does not change v if the member is missing or null.
@@ -70,7 +70,7 @@ func readHeader(b []byte) (h header, ok bool) {
 	if json.Unmarshal(b, &o) != nil {
 		return h, false
 	}
-	// "crit" names fields that a reader must understand.
+	// "crit" names fields that a reader must understand. None is supported.
 	if _, critical := o["crit"]; critical {
 		return h, false
 	}

@@ -16,10 +16,10 @@ type Config struct {
 	SignMethod string   // the algorithm of issued tokens, and of tokens for PublicKeys
 	PublicKeys []string // PEM files with keys and certificates
 	PrivateKey string   // the PEM file of the signing key; for HS* a file with the secret
-	// OtherSecrets are files with further secrets for HS*, whose tokens are accepted.
+	// OtherSecrets are files with further secrets for HS*, used only for verification.
 	OtherSecrets []string
 	KeySet       string        // a JSON file of keys (RFC 7517)
-	TTL          time.Duration // of issued tokens; with 0 they do not expire, and no token must
+	TTL          time.Duration // lifetime of issued tokens; 0: no expiry, and "exp" is optional
 	Issuer       string        // the required "iss"; empty for any
 	Audience     string        // a required element of "aud"; empty for none
 	// AnyRevision accepts a token without a fingerprint whatever its revision:
@@ -34,7 +34,7 @@ const (
 	defaultTTL = 5 * time.Minute
 	// never is the ttl of tokens that do not expire.
 	never = "never"
-	// maxKeys limits the signatures that one token may cost.
+	// maxKeys limits the keys, and so the signature checks for one token.
 	maxKeys = 16
 )
 
@@ -155,7 +155,7 @@ func (c *Config) Set(spec string) error {
 	return err
 }
 
-// String implements flag.Value. It returns the parsed text.
+// String implements flag.Value. It returns the text from which c was parsed.
 func (c *Config) String() string {
 	if c.text == "" {
 		return "simple"

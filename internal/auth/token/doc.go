@@ -6,7 +6,7 @@
 //   - Provider: issues and validates one kind of token. There are two kinds. Simple
 //     tokens are random text; every member knows them, because logins are in the log.
 //     JWTs carry their claims and a signature.
-//   - Token: a valid token in memory. For each call, Good and Vouches report whether
+//   - Token: a valid token in memory. For each call, Good and Mismatch report whether
 //     it is still valid, and still belongs to the user.
 //   - Fingerprint: binds a token to a cluster, a user and the user's password at the
 //     login.

@@ -254,7 +254,7 @@ func (c *Config) failure(option, path string) func(error) error {
 	}
 }
 
-// named adds the name of the flag to an error of load, which has that of the option.
+// named adds the name of the flag to an error of load, which already names the option.
 func (c *Config) named(err error) error {
 	if c.older {
 		return err
@@ -273,8 +273,8 @@ func (c *Config) paths() []string {
 	return all
 }
 
-// look returns a digest of the files, to detect changes. A file that cannot be read also has
-// one.
+// look returns a digest of the files, to detect changes. The digest also covers whether each
+// file can be read.
 func (c *Config) look() [32]byte {
 	h := sha256.New()
 	for _, path := range c.paths() {

@@ -52,7 +52,7 @@ func (p *signed) look() {
 	}
 	set.keep(old)
 	p.set.Store(set)
-	old.end(set) // after the new set was stored, so that a caller that sees it finds the new set
+	old.end(set) // after Store, so that a caller that sees the ended era finds the new set
 	p.logger.Info("reloaded token keys", p.describe(set)...)
 }
 
@@ -77,7 +77,7 @@ func (p *signed) describe(set *keySet) []zap.Field {
 // warnIgnored logs the unusable keys of the JSON file, in one line. It is called once for each
 // content of the files.
 func (p *signed) warnIgnored(set *keySet) {
-	const most = 8 // reasons in the line
+	const most = 8 // limit of the reasons in one line
 	if n := len(set.ignored); n > 0 {
 		p.logger.Warn("ignoring keys that cannot be used", zap.String("file", p.config.KeySet),
 			zap.Int("ignored", n), zap.Strings("errors", set.ignored[:min(n, most)]))

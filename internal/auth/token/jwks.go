@@ -30,8 +30,8 @@ type jwk struct {
 
 // parseKeySet returns the keys of a set that verify signatures. ignored has the reason for each
 // key that is damaged or unknown (RFC 7517, section 5). Keys for other uses are ignored without
-// a reason. It is an error if no key is left. configured is the algorithm for RSA keys without
-// one.
+// a reason. It is an error if no key is left. configured is the algorithm for RSA keys that
+// name none.
 func parseKeySet(data []byte, configured string) (keys []key, ignored []string, err error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
@@ -87,8 +87,8 @@ func shortened(name string) string {
 	return name[:min(len(name), most)]
 }
 
-// canonicalMethod returns the name of an algorithm in signMethods. RFC 9864 names EdDSA with
-// the curve Ed25519 after the curve.
+// canonicalMethod returns the name of an algorithm in signMethods. In RFC 9864, "Ed25519" is
+// the name for EdDSA with that curve.
 func canonicalMethod(alg string) string {
 	if alg == "Ed25519" {
 		return "EdDSA"

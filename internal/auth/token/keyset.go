@@ -19,7 +19,7 @@ import (
 // keySet has the keys in use, and caches for them. It does not change; a new one replaces it.
 type keySet struct {
 	keys    []key
-	signer  *key     // the element of keys for private
+	signer  *key     // the element of keys that matches private
 	private any      // the private key; nil if this member issues no tokens
 	ignored []string // the reason for each unusable key of the JSON file
 
@@ -83,7 +83,7 @@ func (s *keySet) verify(h header, p parts) *key {
 	return nil
 }
 
-// keep continues the eras of the keys that were in use before.
+// keep carries over the era of each key that is also in the previous set.
 func (s *keySet) keep(before *keySet) {
 	for i := range s.keys {
 		if at := slices.IndexFunc(before.keys, s.keys[i].same); at >= 0 {

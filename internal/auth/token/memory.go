@@ -25,7 +25,7 @@ type shard struct {
 	mu struct {
 		sync.RWMutex
 		young, old map[string]*Token
-		bytes      int // of the texts in young
+		bytes      int // total length of the tokens in young
 	}
 }
 
@@ -37,7 +37,7 @@ func newMemory() *memory {
 	return m
 }
 
-// shard selects by the end of the signature, which differs most between tokens.
+// shard selects a token's shard by the end of the signature, which differs most between tokens.
 func (m *memory) shard(text string) *shard {
 	return &m.shards[(text[len(text)-2]+text[len(text)-3])%memoryShards]
 }
@@ -79,7 +79,7 @@ func (s *shard) put(t *Token) {
 
 // Limits of the cache of refused tokens, which any client can send.
 const (
-	refusedFor    = 2 * time.Second // at least; at most twice as long
+	refusedFor    = 2 * time.Second // entries stay one to three times as long, unless the cache fills
 	refusedTokens = 512
 	refusedBytes  = 512 << 10
 )

@@ -21,15 +21,15 @@ const (
 	notYet       = "not valid yet"
 	otherIssuer  = "another issuer"
 	otherReader  = "another audience"
-	// UnknownUser is the reason to refuse a token whose user does not exist.
+	// UnknownUser is the reason to refuse a token of a user that does not exist.
 	UnknownUser   = "unknown user"
 	noRevision    = "no revision"
 	outdated      = "older than its user, the password, or the last end of authentication"
 	otherPassword = "made for another password or cluster"
 )
 
-// reasonInterval is the time between two log lines with the same reason. Anyone can send tokens
-// that are refused.
+// reasonInterval is the minimum time between two log lines with the same reason. Anyone can
+// send tokens that are refused.
 const reasonInterval = time.Minute
 
 // reasons logs why tokens were refused.
@@ -42,7 +42,7 @@ type reasons struct {
 }
 
 // log writes a line, unless there was one with the same reason within reasonInterval. Tokens
-// expire all the time, so that line has the level debug.
+// expire all the time, so the reason expired is logged at debug level.
 func (r *reasons) log(now time.Time, reason string, fields ...zap.Field) {
 	level := zapcore.WarnLevel
 	if reason == expired {

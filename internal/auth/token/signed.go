@@ -167,8 +167,8 @@ func (p *signed) verify(set *keySet, text string, now time.Time) *Token {
 	return t
 }
 
-// refusal returns the reason to refuse a token for its claims, or "" if it is valid with a valid
-// signature. A token that is not valid yet may be cached.
+// refusal returns the reason to refuse a token for its claims, or "" if they are acceptable. It
+// ignores "nbf", so that a token that is not valid yet can be cached.
 func (c *Config) refusal(claimed claims, now time.Time) string {
 	switch {
 	case claimed.user == "":

@@ -12,19 +12,19 @@ const (
 	draftLetters = 16
 	letters      = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 	// maxSimple limits the simple tokens in memory, about 300 MB. The hashing of passwords
-	// limits the rate of logins, so it takes days to reach this number. Then the oldest tokens
-	// are dropped.
+	// limits the rate of logins, so reaching this number takes about 14 CPU hours at the
+	// default cost. Beyond it, the oldest tokens are dropped.
 	maxSimple = 1_000_000
 	// swept is how many tokens are checked for expiry at each login. It is more than one, so
-	// that tokens expire faster than new ones are added.
+	// that expired tokens are removed faster than new ones are added.
 	swept = 4
 	// longestLife is small enough that the end of a token's life fits into an int64.
 	longestLife = 100 * 365 * 24 * time.Hour
 )
 
 // simple is the Provider for simple tokens: 16 random letters, a period and a log index. They
-// are in memory only. Every member learns of each login from the log, and has none after its
-// start.
+// are in memory only. Every member learns of each login from the log, and loses all tokens at a
+// restart.
 type simple struct {
 	now     func() time.Time
 	start   time.Time // see era
@@ -113,8 +113,8 @@ func (s *simple) remember(text string, t *Token, index uint64, now int64) {
 	s.mu.queue = append(s.mu.queue, queued{text, t, now + t.life})
 }
 
-// sweep checks the first token, which is due. If it was used since, it is due again after its
-// lifetime.
+// sweep removes the first token of the queue if it has expired. If a use has extended it, it is
+// queued again for another lifetime.
 func (s *simple) sweep(now int64) {
 	q := s.pop()
 	if end := q.token.ends.Load(); now >= end && q.token.ends.CompareAndSwap(end, dropped) {
@@ -136,9 +136,9 @@ func (s *simple) pop() queued {
 	return q
 }
 
-// forget removes a token that has expired.
+// forget removes an expired or evicted token.
 func (s *simple) forget(q queued) {
-	if s.mu.tokens[q.text] == q.token { // after a second login with the same text, it is another token
+	if s.mu.tokens[q.text] == q.token { // a later login with the same text may have replaced it
 		delete(s.mu.tokens, q.text)
 	}
 }
@@ -186,8 +186,8 @@ func simpleIndex(text string) (index uint64, ok bool) {
 	return index, err == nil && (digits[0] != '0' || digits == "0")
 }
 
-// Refused implements Provider. Simple tokens come only from this cluster, so there is nothing to
-// set right.
+// Refused implements Provider. Simple tokens come only from this cluster, so there is no
+// misconfiguration to log.
 func (s *simple) Refused(*Token, string) {}
 
 // Close implements Provider.

@@ -37,15 +37,15 @@ type Options struct {
 	ClusterID uint64
 	// Now is the clock. Nil means time.Now.
 	Now func() time.Time
-	// Logger logs changes of keys. It may be nil.
+	// Logger logs changes of keys, and the reasons for refused JWTs. It may be nil.
 	Logger *zap.Logger
 }
 
-// Provider issues and validates one kind of token. Any goroutine may call its methods, except
-// Applied and Disabled, which belong to one.
+// Provider issues and validates one kind of token. Its methods are safe for concurrent use, but
+// only one goroutine may call Applied and Disabled.
 type Provider interface {
-	// Draft begins a token. Its result is logged with the login. The error is ErrVerifyOnly if
-	// Issue would return it.
+	// Draft returns the part of a new token that goes into the raft log with the login. The
+	// error is ErrVerifyOnly if Issue would return it.
 	Draft() (string, error)
 	// Issue returns the token of an applied login. It may compute a signature, which takes
 	// milliseconds.
@@ -109,10 +109,10 @@ type Token struct {
 	text    string // the token itself; empty for a simple one
 	cluster uint64
 	era     *era
-	key     *era // the time in which its key is in use; for a simple token the same as era
+	key     *era // ends when the signing key is removed; for a simple token the same as era
 
-	begins int64        // the token is not valid before; see era.nanos
-	ends   atomic.Int64 // the token is not valid from then on; see dropped
+	begins int64        // start of validity; see era.nanos
+	ends   atomic.Int64 // end of validity, exclusive; see dropped
 	life   int64        // by how much each use extends the token; 0 for not at all
 	grain  int64        // added to life, so that few uses have to extend it
 
@@ -123,16 +123,18 @@ type Token struct {
 	passed atomic.Pointer[[]byte] // the hash that was found to match print
 }
 
-// dropped is the end of a token that was removed before its time.
+// dropped is the value of Token.ends after a simple token was removed, by expiry or by
+// eviction.
 const dropped = math.MinInt64
 
-// era is a period in which tokens are valid. It ends when the key set is replaced, or for
-// simple tokens when authentication is switched off.
+// era is a period in which tokens are valid. The era of a key set ends when the set is
+// replaced, and that of a key when the key is removed. For simple tokens it ends when
+// authentication is switched off.
 type era struct {
 	over atomic.Bool
-	// start is the beginning of time for simple tokens. Their life is measured with the
-	// monotonic clock, so a change of the time of day neither ends nor extends it. The zero
-	// value is for JWTs, which have times of day.
+	// start is the origin of the timestamps of simple tokens. Their life is measured with the
+	// monotonic clock, so a change of the time of day neither ends nor extends it. start is
+	// zero for JWTs, which use Unix time.
 	start time.Time
 }
 
@@ -145,8 +147,8 @@ func (e *era) nanos(now time.Time) int64 {
 }
 
 // Good reports whether the token is valid at now, the time of the provider's clock. It extends
-// a simple token. A token that is not valid remains so, but Read may accept the same text with
-// newer keys.
+// a simple token. A token stays invalid once its era has ended, but Read may accept the same
+// text with newer keys.
 func (t *Token) Good(now time.Time) bool {
 	n := t.era.nanos(now)
 	if n < t.begins || t.era.over.Load() {
@@ -163,16 +165,16 @@ func (t *Token) Good(now time.Time) bool {
 	}
 }
 
-// Withdrawn reports whether the token is invalid regardless of its time: its key was removed, or
-// authentication was switched off.
+// Withdrawn reports whether the token is invalid regardless of its expiry: its key was removed,
+// or authentication was switched off.
 func (t *Token) Withdrawn() bool { return t.key.over.Load() }
 
 // Account has the stored data of a user in one view.
 type Account struct {
 	Name string
 	Hash []byte // the stored password hash; it is not kept
-	// Changed is the auth revision of the last change that ends the tokens of the user: its
-	// creation, a new password, or authentication switched off.
+	// Changed is the auth revision of the last change that invalidates the tokens of the user:
+	// its creation, a new password, or authentication switched off.
 	Changed uint64
 }
 
