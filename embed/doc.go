@@ -15,15 +15,15 @@
 //		"--quota-backend-bytes=8GiB",
 //	}}
 //
-// Flags are those of the program etcd. It lists them with --help, and docs/configuration.md does.
-// Variables of the environment have no effect.
+// Flags are those of the program etcd; see its --help or docs/configuration.md. Environment
+// variables have no effect.
 //
 // # Life of a member
 //
-// Start checks the configuration and returns. The member then opens its data, and waits until it
-// has a leader and has caught up. Ready is closed when it serves clients. Done is closed when it has
-// ended, and Err has the reason: because of an error, because another member has removed it from the
-// cluster, or by Close. Calls of a client from NewClient wait until the member is ready.
+// Start checks the configuration and returns. The member then opens its data, and waits until it has
+// a leader and has caught up. Ready is closed when it serves clients. Done is closed when it has
+// failed, was removed from the cluster, or was closed; Err returns the reason in the first two
+// cases. Calls of a client from NewClient wait until the member is ready.
 //
 // Close lets running calls end, and returns when the data directory is closed. Each member needs a
 // directory of its own. After a crash of the program, the next Start continues with all acknowledged

@@ -26,19 +26,19 @@ type Config struct {
 	Dir string
 	// Name is the name of the member in its cluster; "default" if it is empty.
 	Name string
-	// Flags are further settings, as on the command line of the program etcd. The flags of logs
-	// have no effect.
+	// Flags are further settings, as on the command line of the program etcd. The flags for log output
+	// have no effect; see Logger.
 	Flags []string
-	// ClientListeners serve clients beside NewClient. They replace the flag --listen-client-urls.
-	// Their addresses are published unless --advertise-client-urls is given. A listener on all
-	// addresses needs that flag if other machines have clients. They speak TLS if
+	// ClientListeners serve clients in addition to those of NewClient. They replace the flag
+	// --listen-client-urls. Their addresses are published unless --advertise-client-urls is given. A
+	// listener on a wildcard address needs that flag for clients on other machines. They use TLS if
 	// --cert-file or --auto-tls is given. The member closes them, unless Start returns an error.
 	ClientListeners []net.Listener
 	// PeerListeners serve the other members of the cluster in the same way. They replace the flag
 	// --listen-peer-urls. Their addresses are published unless --initial-advertise-peer-urls is
 	// given. They speak TLS if --peer-cert-file or --peer-auto-tls is given.
 	PeerListeners []net.Listener
-	// Logger gets the member's log. If it is nil, there is none.
+	// Logger receives the member's log. If it is nil, nothing is logged.
 	Logger *zap.Logger
 }
 
@@ -48,13 +48,14 @@ var memory = url.URL{Scheme: "unix", Host: "in-process"}
 // memoryBuffer is the size of the buffer for each direction of a connection over memory.
 const memoryBuffer = 256 << 10
 
-// settings returns the configuration of the server. Its member closes all listeners.
+// settings returns the server's configuration and warnings about it. A member started with it closes
+// all listeners.
 func (c *Config) settings(inside net.Listener) (*server.Config, []string, error) {
 	s, warnings, err := server.Parse(c.Flags, nil, io.Discard)
 	if err != nil {
 		return nil, nil, err
 	}
-	// These are no flags, because --config-file would switch them off.
+	// Dir and Name are not passed as flags, because flags are ignored with --config-file.
 	if !s.Given("data-dir") {
 		s.DataDir = c.Dir
 	}
@@ -138,7 +139,7 @@ func Start(c Config) (*Member, error) {
 		defer close(m.closed)
 		m.run(ctx, settings, c.Logger)
 		for _, l := range slices.Concat(c.ClientListeners, c.PeerListeners) {
-			l.Close() // if the member has not got that far
+			l.Close() // in case the member ended before it took over the listener
 		}
 	}()
 	return m, nil
@@ -178,7 +179,7 @@ func (m *Member) Ready() <-chan struct{} { return m.ready }
 // Done returns a channel that is closed when the member has ended. Close must still be called.
 func (m *Member) Done() <-chan struct{} { return m.done }
 
-// Err returns why the member has ended. It returns nil after Close, and while the member runs.
+// Err returns why the member has ended. It returns nil while the member runs, and if Close ended it.
 func (m *Member) Err() error {
 	select {
 	case <-m.done:
@@ -207,9 +208,9 @@ func (m *Member) WaitReady(ctx context.Context) error {
 	}
 }
 
-// NewClient returns a client of this member, which it reaches over memory. The endpoints and the TLS
-// of config are ignored; everything may be left out. The caller closes the client, before the member.
-// Calls to one endpoint, such as Status, reach the member at that endpoint.
+// NewClient returns a client that reaches this member over memory. The endpoints and TLS settings of
+// config are ignored; all other fields are optional. The caller closes the client before the member.
+// Calls that name an endpoint, such as Status, go to that endpoint.
 func (m *Member) NewClient(ctx context.Context, config client.Config) (*client.Client, error) {
 	config.Endpoints, config.TLS, config.GetTLS = []string{memory.String()}, nil, nil
 	config.DialOptions = append(config.DialOptions[:len(config.DialOptions):len(config.DialOptions)],

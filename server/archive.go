@@ -49,7 +49,8 @@ func (m *Member) archiveBase() (archive.Snapshot, error) {
 	return m.state.Backup()
 }
 
-// retained returns the last entry that the log may delete. The archive has all entries up to it.
+// retained returns the index of the last entry that the log may delete. The archive needs the
+// later ones.
 func (m *Member) retained() uint64 {
 	if a := m.archive.Load(); a != nil {
 		return a.Retained()
@@ -64,7 +65,7 @@ func (m *Member) archiveEntries(entries []*raftpb.Entry) {
 	}
 }
 
-// archived returns the newest entry in the archive.
+// archived returns the index of the newest entry in the archive.
 func (m *Member) archived() uint64 {
 	if a := m.archive.Load(); a != nil {
 		return a.Last()

@@ -30,7 +30,7 @@ func (m *Member) assemble(began time.Time) error {
 	return nil
 }
 
-// prepare does all steps that may fail.
+// prepare does the steps of assemble that may fail.
 func (m *Member) prepare() (*raft.Node, error) {
 	c, d := m.config, m.state.Data
 	var err error

@@ -77,9 +77,9 @@ func (m *Member) routineLook() {
 	}
 }
 
-// rewrite compacts a small store. done is the number of flushes before the last call that did so;
-// without a new flush, rewrite does nothing. The engine alone compacts a few deletions only when
-// there are more, which may never come while space is low. During the compaction the space is not
+// rewrite compacts a small store, unless there was no flush since its last compaction. *done is
+// the store's number of flushes at that time. By itself the engine compacts only after many
+// deletions, which may never come while space is low. During the compaction the space is not
 // measured, and no put is admitted.
 func (m *Member) rewrite(done *uint64) {
 	s := m.state.Data.Store()
@@ -131,7 +131,7 @@ func (m *Member) routineCompact(policy compactor.Policy) {
 	}
 }
 
-// compactions returns a listener for compactions that are applied and ended. It logs each one
+// compactions returns a callback for the start and the end of each compaction. It logs each one
 // that has freed its space, in upstream's words.
 func (m *Member) compactions() func(revision int64, ended bool) {
 	began := map[int64]time.Time{} // by revision

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Limits for the growth of the heap between two garbage collections. Go's default doubles it, and a
-// member with a million keys would have as much garbage as keys. So the heap grows less while
-// collections are seldom.
+// Limits for the growth of the heap between two garbage collections. By default Go lets the heap double, so a member
+// with a million keys would hold as much garbage as live data. Less growth is therefore allowed as long as
+// collections are rare.
 const (
 	// smallestGarbage is always allowed, even with a small live heap.
 	smallestGarbage = 64 << 20
@@ -34,10 +34,10 @@ type collector struct {
 	off     bool
 	percent int
 	calm    int  // intervals without a collection
-	raised  bool // since memory was given back
+	raised  bool // collections exceeded collectorShare since memory was last released
 }
 
-// startCollector prepares the process for reading the index.
+// startCollector returns a collector, and sets GOGC to loadingPercent for reading the index.
 func startCollector() *collector {
 	c := &collector{off: os.Getenv("GOGC") != ""}
 	c.set(loadingPercent)
@@ -68,7 +68,7 @@ func (c *collector) follow(ctx context.Context) {
 type heapUse struct {
 	live  uint64  // bytes that the last collection left
 	used  uint64  // bytes now, with the garbage
-	spent float64 // seconds of a processor, by all collections
+	spent float64 // CPU seconds of all collections so far
 }
 
 func readHeap() heapUse {
@@ -80,8 +80,8 @@ func readHeap() heapUse {
 	return heapUse{s[0].Value.Uint64(), s[1].Value.Uint64(), s[2].Value.Float64()}
 }
 
-// adapt sets the frequency for a heap, and for the part of a processor that collections took in
-// the last interval. It gives memory back after a busy time.
+// adapt sets GOGC from h and from share, the fraction of a processor that collections took in the last interval. It
+// releases memory to the system after a busy time.
 func (c *collector) adapt(h heapUse, share float64) {
 	if percent := percentFor(h.live, c.percent, share); percent > c.percent || c.percent == loadingPercent || h.room(percent) {
 		c.set(percent)
@@ -97,12 +97,12 @@ func (c *collector) adapt(h heapUse, share float64) {
 }
 
 // room reports whether the heap has at most half of the garbage that percent allows. With more, a lower GOGC could
-// demand a collection that ends at once. Then all requests that allocate memory would have to help, for a tenth of a
-// second with a million keys.
+// force a collection that must finish at once. All requests that allocate would then have to assist it, for a tenth
+// of a second with a million keys.
 func (h heapUse) room(percent int) bool { return h.used <= h.live+h.live/200*uint64(percent) }
 
-// percentFor returns the allowed garbage in percent of the live bytes. At present it is percent, and
-// collections take share of a processor.
+// percentFor returns the next GOGC for a live heap of this size. percent is the present GOGC, and share the fraction
+// of a processor that collections take.
 func percentFor(live uint64, percent int, share float64) int {
 	least := min(max(smallestGarbage*100/max(live, 1), leastPercent), mostPercent)
 	return int(min(max(float64(least), float64(percent)*share/collectorShare), mostPercent))

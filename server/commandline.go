@@ -15,11 +15,11 @@ type commandLine struct {
 	file      string // of --config-file
 	version   bool
 	malformed bool // a flag does not exist, or has a value that cannot be read
-	stray     bool // an argument is no flag
+	stray     bool // there is a positional argument
 }
 
-// parse takes all flags. It returns flag.ErrHelp if the arguments ask for help; all
-// other errors are among the problems.
+// parse reads all flags. It returns flag.ErrHelp if the arguments ask for help; all other
+// errors are added to l.problems.
 func (l *commandLine) parse(args []string) error {
 	fs := flag.NewFlagSet("etcd", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
@@ -40,7 +40,7 @@ func (l *commandLine) parse(args []string) error {
 		}
 		l.malformed = true
 		l.problems = append(l.problems, problem{text: err.Error()})
-		// What follows an unknown flag may be its value, up to the next flag.
+		// Skip to the next flag: the arguments after an unknown flag may be its value.
 		rest := fs.Args()
 		if len(rest) == len(args) {
 			rest = rest[1:]
@@ -58,13 +58,13 @@ func (l *commandLine) parse(args []string) error {
 	return nil
 }
 
-// argumentError is the error of a command line with an argument that is no flag. The
-// program exits with status 1, as upstream does.
+// argumentError is the error of a command line with a positional argument. The program
+// exits with status 1, as upstream does.
 type argumentError struct{ error }
 
 func (e *argumentError) Unwrap() error { return e.error }
 
-// strayArgument returns the problem of an argument that is no flag.
+// strayArgument returns the problem for a positional argument.
 func strayArgument(a string) problem {
 	if a == "gateway" || a == "grpc-proxy" {
 		return problem{text: fmt.Sprintf("%q is a command, which comes before all flags: etcd %s start", a, a)}
@@ -99,8 +99,8 @@ func (a *argument) IsBoolFlag() bool {
 	return ok && b.IsBoolFlag()
 }
 
-// unheeded returns a warning that names the flags and variables beside a configuration
-// file.
+// unheeded returns a warning that names the flags and variables that are ignored because of
+// a configuration file.
 func (l *commandLine) unheeded(env map[string]string) []string {
 	var names []string
 	for _, s := range l.table {

@@ -79,7 +79,7 @@ type Config struct {
 
 	PeerCertFile       string // the certificate and key for other members
 	PeerKeyFile        string
-	PeerClientCertFile string // the certificate for dialing, if it is another one
+	PeerClientCertFile string // the certificate for dialing; "" means PeerCertFile
 	PeerClientKeyFile  string
 	PeerTrustedCAFile  string // the CA of the certificates of other members
 	PeerCRLFile        string // revoked certificates
@@ -88,7 +88,7 @@ type Config struct {
 	PeerAutoTLS        bool       // generate a certificate if there is none, and trust every member
 	PeerSkipOrigin     bool       // accept a member's certificate from any address
 
-	CORS          []string // origins with access for their web pages, or "*"
+	CORS          []string // origins allowed to send cross-origin requests, or "*"
 	HostWhitelist []string // host names that are valid without TLS, or "*"
 
 	AuthToken    token.Config  // kind of tokens
@@ -100,27 +100,27 @@ type Config struct {
 	Metrics string // "basic", or "extensive": with the durations of calls
 
 	WarningApplyDuration time.Duration // entries that take longer to be applied are logged
-	WarningUnaryDuration time.Duration // and requests that take longer to be answered; 0: none
+	WarningUnaryDuration time.Duration // requests that take longer to be answered are logged; 0: none
 	EnablePprof          bool          // profiles of this process are served on client ports
 
 	DistributedTracing  bool   // send spans of unary calls to a collector
 	TracingAddress      string // of the collector, host:port
 	TracingServiceName  string
 	TracingInstanceID   string
-	TracingSamplingRate uint // of a million traces that begin here
+	TracingSamplingRate uint // traces sampled per million that begin at this member
 
 	EnableGRPCGateway bool // the RPCs as JSON under /v3/
 
 	EnableConsole     bool      // the page under /console/, if EnableGRPCGateway is set
-	ListenConsoleURLs []url.URL // the page is served here, and no longer on client URLs; empty: there
+	ListenConsoleURLs []url.URL // if set, the console is served here instead of on the client URLs
 
-	ListenClientHTTPURLs []url.URL // HTTP/1.1 and JSON are served here, and no longer on ListenClientURLs; empty: there
+	ListenClientHTTPURLs []url.URL // if set, HTTP/1.1 and JSON are served here instead of on ListenClientURLs
 	SocketReusePort      bool      // SO_REUSEPORT on every listener
 	SocketReuseAddress   bool      // SO_REUSEADDR on every listener, which Go sets anyway
 
 	InitialCorruptCheck  bool          // compare hashes with the other members before clients are served
 	CorruptCheckTime     time.Duration // how often the leader compares the hashes of all members; 0: never
-	CompactHashCheck     bool          // compare the hashes of compactions, and of all keys once a day
+	CompactHashCheck     bool          // compare the hashes of compactions, and of all keys after a day without one
 	CompactHashCheckTime time.Duration // how often the leader does so
 	RepairCorruption     bool          // replace the state at the start if the alarm CORRUPT is raised for this member
 	SetMemberLocalAddr   bool          // dial other members from the address of InitialAdvertisePeerURLs
@@ -130,7 +130,7 @@ type Config struct {
 	Listen func(u url.URL) (net.Listener, error)
 
 	WatchProgressInterval time.Duration // 0 means ten minutes
-	watchBudget           int           // bytes that may wait in a stream of watchers; a test has few
+	watchBudget           int           // bytes that may wait in a watch stream; tests lower it
 
 	// Hooks for tests: after the access check of a request, for messages to other members, and
 	// for the time.

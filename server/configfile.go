@@ -28,12 +28,12 @@ type configFile struct {
 	*intake
 	path string
 	rows map[string]int  // rows of the table by their keys
-	has  map[string]bool // the keys above these, "section"
+	has  map[string]bool // the paths of the sections that contain these keys
 	seen map[string]int  // the lines of the keys that were read
 	keys int
 }
 
-// readFile takes the settings of a configuration file.
+// readFile applies the settings of a configuration file.
 func (in *intake) readFile(path string) {
 	f := &configFile{intake: in, path: path, rows: map[string]int{}, has: map[string]bool{}, seen: map[string]int{}}
 	for i, s := range in.table {
@@ -119,8 +119,8 @@ func (f *configFile) section(prefix string, n *yaml.Node) error {
 	return nil
 }
 
-// merge takes the settings of the mappings that "<<" refers to. The keys beside it
-// replace them.
+// merge applies the settings of the mappings that the merge key "<<" refers to. Its sibling
+// keys override them.
 func (f *configFile) merge(prefix string, value *yaml.Node) error {
 	defer clear(f.seen)
 	if value.Kind != yaml.SequenceNode {
@@ -134,7 +134,7 @@ func (f *configFile) merge(prefix string, value *yaml.Node) error {
 	return nil
 }
 
-// key takes one key, which is a setting, a section or unknown.
+// key reads one key, which is a setting, a section or unknown.
 func (f *configFile) key(path string, key, value *yaml.Node) error {
 	if f.has[path] {
 		return f.section(path+".", value)
@@ -209,8 +209,8 @@ func (f *configFile) text(row int, n *yaml.Node) (string, error) {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
-// explain returns an error of the YAML library with its line, or else a cause that cannot be
-// seen in an editor.
+// explain returns the error for a file that the YAML library rejects. It names an indenting
+// tab or a no-break space if there is one, and else the library's error with its line.
 func explain(data []byte, err error) error {
 	line, isJSON := 0, strings.HasPrefix(strings.TrimLeft(string(data), "\ufeff \t\r\n"), "{")
 	for text := range strings.Lines(string(data)) {
@@ -224,7 +224,7 @@ func explain(data []byte, err error) error {
 	}
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if !strings.HasPrefix(text, "line ") {
-		text = "line 1: " + text // the library leaves this line out
+		text = "line 1: " + text // the library omits the number of the first line
 	}
 	return fmt.Errorf("neither YAML nor JSON: %s", text)
 }
@@ -259,7 +259,7 @@ func joinSurrogates(data []byte) []byte {
 	joined := make([]byte, 0, len(data))
 	for len(data) > 0 {
 		n := 1
-		if data[0] == '\\' { // json.Valid has seen what follows
+		if data[0] == '\\' { // the JSON is valid, so another byte follows
 			n = 2
 			if r := utf16.DecodeRune(escaped(data), escaped(data[min(escape, len(data)):])); r != utf8.RuneError {
 				joined, data = utf8.AppendRune(joined, r), data[2*escape:]

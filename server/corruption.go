@@ -26,8 +26,8 @@ const (
 	hashRounds = 3
 	// hashTries limits the comparisons after a compaction if a member does not answer.
 	hashTries = 3
-	// If there was no compaction for the time uncompacted, all keys are hashed. The hash of a
-	// compaction costs nothing more.
+	// uncompacted is the time without a compaction after which all keys are hashed. Otherwise the
+	// hashes of compactions are compared, which cost nothing extra.
 	uncompacted = 24 * time.Hour
 	// hashPause is the pause before a member that lags is asked again, and before another round.
 	hashPause = 200 * time.Millisecond
@@ -114,7 +114,7 @@ func (m *Member) checkHash(ctx context.Context, revision int64) bool {
 	}
 	if err != nil {
 		m.logger.Warn("failed to check hashes of members", zap.Int64("revision", revision), zap.Error(err))
-		return errors.Is(err, errs.Compacted) // there is a later one to compare
+		return errors.Is(err, errs.Compacted) // a later compaction will be compared instead
 	}
 	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
 	defer cancel()
@@ -130,11 +130,11 @@ func (m *Member) checkHash(ctx context.Context, revision int64) bool {
 type otherHash struct {
 	id    uint64
 	hash  uint32
-	known bool // it can be compared
+	known bool // hash was received and is comparable with this member's
 }
 
 // suspects returns the members with another hash than the majority. Without a majority it returns
-// those that differ from the leader.
+// those that differ from this member.
 func suspects(self uint64, own uint32, others []otherHash) (ids []uint64) {
 	right, count := own, map[uint32]int{own: 1}
 	for _, o := range others {
@@ -170,8 +170,8 @@ func (m *Member) raiseCorrupt(ctx context.Context, id uint64) error {
 
 // proposeAlarm raises or disarms an alarm through the log.
 func (m *Member) proposeAlarm(ctx context.Context, action etcdserverpb.AlarmRequest_AlarmAction, alarm member.Alarm) error {
-	// The service counts up from the time at which the member has started, by one for each
-	// request. It would need 256,000 requests a second to come to this id.
+	// The service's request IDs count up by one from the member's start time. It would need 256,000
+	// requests a second to collide with this ID, which is made from the present time.
 	r := &etcdserverpb.InternalRaftRequest{
 		Header: &etcdserverpb.RequestHeader{ID: proposer.FirstRequestID(m.state.Data.Identity.MemberID, time.Now().UnixMilli())},
 		Alarm:  &etcdserverpb.AlarmRequest{Action: action, MemberID: alarm.MemberID, Alarm: alarm.Type},
@@ -193,7 +193,7 @@ func (m *Member) proposeAlarm(ctx context.Context, action etcdserverpb.AlarmRequ
 	}
 }
 
-// applied is a replica.Caller for a goroutine that waits. It has room for the answer.
+// applied implements replica.Caller for a waiting goroutine. It needs a capacity of 1.
 type applied chan error
 
 // Done implements replica.Caller.
@@ -238,8 +238,8 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 	return own, others, nil
 }
 
-// askHashes asks all others at once for the hash that belongs to own, and reports whether all
-// can be compared. All are compared at the same revision.
+// askHashes asks all other members concurrently for their hashes at own.Revision, and stores them
+// in others. It reports whether all are comparable with own.
 func (m *Member) askHashes(ctx context.Context, own mvcc.Hash, ask []member.Member, others []otherHash) bool {
 	answers := make(chan bool, len(ask))
 	for i, one := range ask {
@@ -256,7 +256,8 @@ func (m *Member) askHashes(ctx context.Context, own mvcc.Hash, ask []member.Memb
 	return all
 }
 
-// askHash asks a member at its URLs. It waits while the member lags.
+// askHash requests a member's hash at own.Revision, and retries while the member lags. ok reports
+// whether the hash is comparable with own.
 func (m *Member) askHash(ctx context.Context, own mvcc.Hash, one member.Member) (hash uint32, ok bool) {
 	for _, url := range one.PeerURLs {
 		theirs, err := m.peers.client.HashKV(ctx, url, own.Revision)
@@ -280,7 +281,7 @@ func (m *Member) askHash(ctx context.Context, own mvcc.Hash, one member.Member) 
 	return 0, false
 }
 
-// pause waits before another question. It reports false if ctx has ended.
+// pause waits for hashPause. It returns false if ctx ends first.
 func pause(ctx context.Context) bool {
 	select {
 	case <-time.After(hashPause):

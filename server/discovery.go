@@ -67,7 +67,7 @@ func discoverySettings(c *Config) []setting {
 	})
 }
 
-// checkDiscovery refuses settings that exclude each other.
+// checkDiscovery refuses conflicting or incomplete discovery settings, and timeouts of zero.
 func (v *validator) checkDiscovery() {
 	d := &v.Discovery
 	var ways []string

@@ -102,8 +102,8 @@ func (g *featureGates) String() string { return g.gates.text }
 
 func (g *featureGates) plural() {}
 
-// open reports whether a gate is open: as it was given, or else as the gate for its
-// whole stage was, or else by default.
+// open reports whether a gate is enabled. Its own setting counts first, then AllAlpha or
+// AllBeta, then its default.
 func (g *gates) open(f feature) bool {
 	if on, ok := g.given[f.name]; ok {
 		return on

@@ -10,7 +10,7 @@ import (
 // foreign describes a setting of upstream's that has no effect here.
 type foreign struct {
 	treatment treatment
-	// silent are values beside the default that need no warning.
+	// silent has the values that need no warning. The last one is the default.
 	silent []string
 	// why explains the warning or the refusal.
 	why string
@@ -20,13 +20,13 @@ type foreign struct {
 type treatment int
 
 const (
-	// accepted: every value is taken in silence, since it has no effect without
+	// accepted: every value is accepted without a warning, since it has no effect without
 	// another setting.
 	accepted treatment = iota
-	// ineffective: every value is taken, with a warning.
+	// ineffective: every value is accepted, with a warning.
 	ineffective
-	// missing: only the default is taken, since another value promises a feature that
-	// this version does not have.
+	// missing: only the default is accepted, since another value promises a feature that this
+	// version does not have.
 	missing
 	// obsolete: upstream ignores the flag, too. It is not in the help text.
 	obsolete

@@ -30,7 +30,7 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 	var lists []said
 	var why []error
 	err := m.askOthers(ctx, named, self, func(client *peer.Client, s said) (patience time.Duration, err error) {
-		own, _ := urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs) // joining reports the error
+		own, _ := urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs) // m.joining reports the error below
 		if err := m.checkNotStarted(s.members, func(p peer.Member) bool { return own >= 0 && p.ID == s.members[own].ID }); err != nil {
 			return 0, err
 		}
@@ -63,8 +63,8 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 	return datadir.Beginning{}, fmt.Errorf("no member of --initial-cluster has answered with the members of the cluster: %w", errors.Join(why...))
 }
 
-// newTimeout bounds the time in which another member may object to the start of this one. Members that
-// cannot be reached, and those without data, do not delay a start by that.
+// newTimeout bounds the time in which another member may object to the start of this one. Requests to
+// unreachable members and to members without data fail early, without this delay.
 const newTimeout = 10 * time.Second
 
 // checkNew asks the other members of a new cluster whether this one has started before. If it has,
@@ -86,9 +86,9 @@ type said struct {
 	err     error
 }
 
-// askOthers asks all other members for the member list, concurrently, and passes each answer to hear.
-// It stops when all have answered, when hear fails, or when the first non-zero patience that hear
-// returned has passed.
+// askOthers asks all other members for the member list, concurrently, and passes each answer to hear. It stops
+// when all have answered or hear fails. The first non-zero patience that hear returns is a timeout for the
+// remaining answers.
 func (m *Member) askOthers(ctx context.Context, members []member.Member, self member.Member, hear func(*peer.Client, said) (patience time.Duration, err error)) error {
 	dial, err := m.config.peerClientTLS(m.logger.Named("peer-tls"))
 	if err != nil {
@@ -144,7 +144,8 @@ func (m *Member) checkNotStarted(members []peer.Member, self func(peer.Member) b
 	return nil
 }
 
-// joining compares --initial-cluster with the members of the cluster, and returns the ids.
+// joining compares --initial-cluster with the members of the cluster, and returns the member ID and the cluster
+// ID.
 func (m *Member) joining(ctx context.Context, urls *peerurl.Comparer, named []member.Member, self member.Member, members []peer.Member, cluster uint64) (datadir.Beginning, error) {
 	if cluster == 0 {
 		return datadir.Beginning{}, errors.New("the members of --initial-cluster have answered without a cluster ID")
@@ -177,8 +178,8 @@ func peerURLsOf(members []peer.Member) [][]string {
 	return lists
 }
 
-// downgradeTimeout bounds the question whether a downgrade is under way. Its answer needs a leader. A cluster of
-// one member that has added a second one has none until that one has joined.
+// downgradeTimeout bounds the request for the downgrade status, which needs a leader. A cluster that grows from
+// one member to two has no leader until the second has joined.
 const downgradeTimeout = time.Second
 
 // compatible returns an error if this version cannot join the cluster.
@@ -221,5 +222,5 @@ func clusterVersionOf(ctx context.Context, client *peer.Client, url string) (ver
 	}
 }
 
-// versionPause is the time between two looks at the version of a cluster that has none yet.
+// versionPause is the polling interval for the version of a cluster that has none yet.
 const versionPause = 100 * time.Millisecond

@@ -23,8 +23,8 @@ import (
 	"etcd.alt/internal/socket"
 )
 
-// openURL listens on TCP or a socket file. A file that a dead process has left is
-// replaced. A file of a live process is an address in use.
+// openURL listens on TCP or a Unix socket. A stale socket file is replaced. If a process
+// still listens on the file, openURL fails with "address already in use".
 func openURL(u url.URL, c *Config) (net.Listener, error) {
 	if c.Listen != nil {
 		if l, err := c.Listen(u); l != nil || err != nil {
@@ -60,7 +60,7 @@ const handshakeTimeout = 5 * time.Second
 // use is found early.
 type listeners struct {
 	clients, peers, metrics []net.Listener
-	console                 []net.Listener                 // served as clients are
+	console                 []net.Listener                 // served by the RPC server, like clients
 	protocols               map[net.Listener]rpc.Protocols // of clients and console
 
 	shares  descriptors.Shares // how many connections each kind may have open

@@ -67,8 +67,8 @@ func logEncoder(format string) zapcore.Encoder {
 }
 
 // lastWords writes the last line of a member that ends with an error. The line has the
-// level fatal, which scripts around containers search for. It also goes to stderr if
-// the log does not.
+// level fatal, which container scripts search for. If the log goes to neither stderr nor
+// stdout, the error is also printed to stderr.
 func lastWords(logger *zap.Logger, c *Config, stderr io.Writer, message string, err error) {
 	logger.WithOptions(zap.WithFatalHook(remain{}), zap.AddCallerSkip(1)).Fatal(message, zap.Error(err))
 	for _, output := range c.LogOutputs {
@@ -98,8 +98,8 @@ type remain struct{}
 // OnWrite implements zapcore.CheckWriteHook.
 func (remain) OnWrite(*zapcore.CheckedEntry, []zapcore.Field) {}
 
-// raftLogger writes the lines of the raft library to the log. The library logs on its
-// hot path. So its level info is debug here, and a line is formatted only if it is
+// raftLogger writes the lines of the raft library to the log. The library logs on its hot
+// path. So its info lines are logged at debug level, and a line is formatted only if it is
 // written.
 type raftLogger struct{ logger *zap.SugaredLogger }
 
@@ -116,8 +116,8 @@ func (l raftLogger) Fatalf(format string, v ...any)   { l.logger.Panicf(format, 
 func (l raftLogger) Panic(v ...any)                   { l.logger.Panic(v...) }
 func (l raftLogger) Panicf(format string, v ...any)   { l.logger.Panicf(format, v...) }
 
-// storeLogger writes the lines of the storage engine to the log. Its level info is debug
-// here.
+// storeLogger writes the lines of the storage engine to the log. Info lines are logged at
+// debug level.
 type storeLogger struct{ logger *zap.SugaredLogger }
 
 func (l storeLogger) Infof(format string, v ...any)  { l.logger.Debugf(format, v...) }

@@ -73,8 +73,8 @@ func variable(environ []string, name string) string {
 	return ""
 }
 
-// secondSignal is how long further signals count as the first one. Some programs, such as
-// timeout(1), send a signal to the process and to its group.
+// secondSignal is how long further signals are ignored after the first one. Some programs,
+// such as timeout(1), send a signal to the process and to its group.
 const secondSignal = time.Second
 
 // run starts a member and stops it on the first signal. A signal after secondSignal ends the
@@ -144,8 +144,8 @@ func logStart(c *Config, logger *zap.Logger) {
 // may keep its locks forever. No data is lost, because the raft log has all writes.
 const failedCloseTimeout = 2 * drainTimeout
 
-// closeWithin closes a member. It returns an error if that takes longer than limit,
-// because the process is about to end.
+// closeWithin closes a member, and returns an error if that takes longer than limit. Close
+// is then left running, because the process is about to end.
 func closeWithin(m *Member, limit time.Duration) error {
 	closed := make(chan error, 1)
 	go func() { closed <- m.Close() }()

@@ -12,8 +12,8 @@ import (
 	"etcd.alt/internal/service"
 )
 
-// handler serves the requests of other members: raft's messages, and the pages about members,
-// versions, hashes and leases.
+// handler serves the requests of other members: raft's messages, and the endpoints for
+// members, versions, hashes and leases.
 func (p *peers) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/raft", p.transport.Handler())
@@ -49,7 +49,7 @@ func peerMembers(members []member.Member) []peer.Member {
 	return out
 }
 
-// Some pages need the service. They wait for it, because another member may send requests
+// Some endpoints need the service. They wait for it, because another member may send requests
 // before this one serves clients.
 
 func (p *peers) servePromote(ctx context.Context, id uint64, authorization string) ([]peer.Member, error) {
@@ -96,7 +96,8 @@ func (p *peers) serveTimeToLive(ctx context.Context, id int64, keys bool) (*etcd
 	return s.TimeToLiveHere(ctx, id, keys)
 }
 
-// services returns the service. It blocks until the member has it, stops, or ctx ends.
+// services returns the service. It blocks until m.ready is closed, the member stops, or ctx
+// ends.
 func (m *Member) services(ctx context.Context) (*service.Service, error) {
 	select {
 	case <-m.ready:

@@ -27,7 +27,7 @@ import (
 	"etcd.alt/internal/state"
 )
 
-// requestTimeout is the timeout of a request, in addition to two election timeouts.
+// requestTimeout plus two election timeouts is the timeout of a request.
 const requestTimeout = 5 * time.Second
 
 // readRetry is the time without an answer after which a round of read barriers is
@@ -40,8 +40,8 @@ const slowAppend = time.Second
 // drainTimeout is the time that running requests get at a clean stop.
 const drainTimeout = 5 * time.Second
 
-// messageSlack is the largest difference between the sizes of a message and of the
-// logged request in it.
+// messageSlack is how far a gRPC message may exceed --max-request-bytes, which limits the
+// request in the raft log.
 const messageSlack = 512 << 10
 
 // Member is a running member. Start creates it, and Close stops it.
@@ -67,14 +67,14 @@ type Member struct {
 	repaired  bool                            // the state came from another member at this start
 	archive   atomic.Pointer[archive.Archive] // nil without --archive-dir
 
-	background sync.WaitGroup // ticks, looks and listeners
+	background sync.WaitGroup // the periodic routines and the accept loops
 	stopTicks  chan struct{}
-	ready      chan struct{}           // closed when service is set
+	ready      chan struct{}           // closed when the log is replayed and a leader is known
 	abandon    context.CancelCauseFunc // cancels start
 	failed     chan error              // of capacity 1: why the member cannot go on
 
 	closing sync.Once
-	closed  error // what Close returns
+	closed  error // the result of Close
 }
 
 // Start starts a member and returns when clients are served. If it fails, it closes
@@ -102,8 +102,8 @@ func startOn(ctx context.Context, c *Config, logger *zap.Logger, fs vfs.FS) (*Me
 		}
 		ended := m.Close()
 		if errors.Is(err, errs.Stopped) {
-			// If the replica has ended by itself, Failed has the reason. Close does not
-			// return the error of a removal.
+			// Return the reason why the replica has ended by itself. Close returns it, unless the
+			// member was removed.
 			if m.replica != nil && errors.Is(m.ended(), errRemoved) {
 				ended = errRemoved
 			}
@@ -163,14 +163,14 @@ func (m *Member) start(ctx context.Context) error {
 		return fmt.Errorf("make this member known: %w", err)
 	}
 	if m.replica.CanReadLocally() {
-		m.decideVersion(ctx) // there is no other member
+		m.decideVersion(ctx) // there is no other voter
 	}
 	m.background.Go(m.routineVersion)
 	m.background.Go(m.routineCorruption)
 	if err := m.serve(); err != nil {
 		return err
 	}
-	// Validate has read the policy before.
+	// Validate has already refused an invalid policy.
 	if policy, err := c.compaction(); err == nil && policy != nil {
 		m.background.Go(func() { m.routineCompact(policy) })
 	}

@@ -16,14 +16,14 @@ import (
 type chronicle struct {
 	logger  *zap.Logger
 	self    uint64
-	members *member.View // as logged; nil before the first look
+	members *member.View // as last logged; nil before the first call of note
 	leader  uint64
 	term    uint64
 }
 
 const (
-	// leaderLook is the time between two looks at the leader. It bounds the lines about
-	// leaders to one each.
+	// leaderLook is the polling interval for the leader. At most one change of the leader is
+	// logged in each interval.
 	leaderLook = 100 * time.Millisecond
 	// maxChanges bounds the lines about the membership, per second and kind.
 	maxChanges = 20
@@ -55,7 +55,7 @@ func (c *chronicle) note(now *member.View) {
 	}
 	for _, id := range now.Removed {
 		if _, ok := before.Get(id); !ok && !before.IsRemoved(id) {
-			c.removed(member.Member{ID: id}) // it was added since the last look
+			c.removed(member.Member{ID: id}) // it was added and removed since the last call
 		}
 	}
 	for _, one := range now.Members {

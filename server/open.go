@@ -64,7 +64,8 @@ func (m *Member) openState(ctx context.Context) error {
 			},
 			Begin: func() (datadir.Beginning, error) {
 				begin, err := m.begin(ctx)
-				// Without this, a signal would count as the silence of the members that are being asked.
+				// After a signal the requests to other members fail. That must not pass for members that have not
+				// started.
 				return begin, cmp.Or(err, ctx.Err())
 			},
 			Locked: func() {

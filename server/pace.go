@@ -2,15 +2,15 @@ package server
 
 import "time"
 
-// Work in the background that has a pace runs for workSpan and then rests for restSpan: it takes a
-// third of one processor. A request may wait for workSpan at each of its steps. A shorter rest
-// would take as long, because the runtime waits for the network in whole milliseconds.
+// Paced background work runs for workSpan and then sleeps for restSpan, so it takes a third of one
+// processor. It may delay each step of a request by workSpan. A shorter sleep would last just as
+// long, because the runtime's network poller waits in whole milliseconds.
 const (
 	workSpan = 500 * time.Microsecond
 	restSpan = time.Millisecond
 )
 
-// retrySpan is the pause before the store retries a compaction that has read damage.
+// retrySpan is the pause before the store retries a compaction that has read corrupt data.
 const retrySpan = 10 * time.Millisecond
 
 // pace returns a function that work in the background calls between its steps. It belongs

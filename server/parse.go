@@ -16,8 +16,7 @@ var ErrHelp = flag.ErrHelp
 // ErrVersion is returned by Parse if the arguments ask for the version.
 var ErrVersion = errors.New("version requested")
 
-// UsageError is an error in the form of the command line. The program exits with
-// status 2.
+// UsageError reports a malformed command line. The program exits with status 2.
 type UsageError struct{ Err error }
 
 // Error implements error.
@@ -71,7 +70,7 @@ func Parse(args, environ []string, out io.Writer) (c *Config, warnings []string,
 	return c, in.warnings, err
 }
 
-// An intake fills a configuration, and collects what is wrong with the settings.
+// An intake fills a configuration, and collects the problems and warnings of its settings.
 type intake struct {
 	config   *Config
 	table    []setting
@@ -106,7 +105,7 @@ func (in *intake) take(i int, o origin, value string) bool {
 			text += "; must be " + s.check.allowed
 		}
 		in.problems = append(in.problems, problem{about: []string{s.id()}, text: text})
-		_ = s.value.Set(in.defaults[i]) // the value can read the text that it has printed
+		_ = s.value.Set(in.defaults[i]) // cannot fail: the default came from String
 		return false
 	}
 	in.config.given[s.id()] = o
@@ -126,7 +125,7 @@ func (in *intake) refuseForeign(s *setting, given string) {
 	}
 }
 
-// readEnvironment takes the settings that are in variables.
+// readEnvironment applies the settings in environment variables.
 func (in *intake) readEnvironment(env map[string]string) {
 	known := map[string]bool{"ETCD_UNSUPPORTED_ARCH": true, "ETCD_CONFIG_FILE": true}
 	for i, s := range in.table {

@@ -15,14 +15,13 @@ import (
 // peerHeaderTimeout bounds the time that another member takes to send the head of a request.
 const peerHeaderTimeout = 5 * time.Second
 
-// peerPort serves other members on the peer listeners. Requests wait until the data of this member
-// is open. There is one exception: a member without data answers questions for the member list at
-// once. The members of a new cluster start together and ask each other, so none could answer before
-// the others have.
+// peerPort serves other members on the peer listeners. Requests wait until the data of this member is
+// open. There is one exception: a member without data fails requests for the member list at once. The
+// members of a new cluster start together and ask each other, so waiting would block them all.
 type peerPort struct {
 	server *http.Server
 	cancel context.CancelFunc // ends the contexts of all requests
-	busy   sync.RWMutex       // held by each request, and after wait for ever
+	busy   sync.RWMutex       // read-locked by each request; wait locks it and never unlocks
 	once   sync.Once
 	empty  chan struct{} // closed if the member has no data yet
 	open   chan struct{} // closed when pages is set
@@ -59,10 +58,10 @@ func (p *peerPort) close() error {
 // wait blocks until no request is served. It is called once, after close and before the data is closed.
 func (p *peerPort) wait() { p.busy.Lock() }
 
-// hasNoData lets questions for the member list fail from now on.
+// hasNoData makes requests for the member list fail at once, until serve is called.
 func (p *peerPort) hasNoData() { p.once.Do(func() { close(p.empty) }) }
 
-// serve lets pages answer all requests.
+// serve passes all waiting and future requests to pages.
 func (p *peerPort) serve(pages http.Handler) {
 	p.pages = pages
 	close(p.open)
@@ -76,7 +75,7 @@ func (p *peerPort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer p.busy.RUnlock()
 	select {
-	case <-p.open: // also if both are closed
+	case <-p.open: // takes priority over p.empty
 		p.pages.ServeHTTP(w, r)
 		return
 	default:

@@ -191,7 +191,7 @@ func (p *peers) versionOf(ctx context.Context, one member.Member) (v version.Num
 	return v, ok && err == nil
 }
 
-// askTimeout bounds a question to another member.
+// askTimeout bounds a request to another member, over all its URLs.
 const askTimeout = 5 * time.Second
 
 // ask tries the URLs of a member until it answers. An error of package errs is an answer.

@@ -37,7 +37,7 @@ type problem struct {
 	unsupported bool
 }
 
-// problems is an error if there are any.
+// problems implements error. Its method err returns nil for an empty list.
 type problems []problem
 
 // Error returns all problems in one line.

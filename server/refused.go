@@ -20,7 +20,7 @@ type refusals struct {
 
 	mu struct {
 		sync.Mutex
-		second     time.Time // when the lines were counted from
+		second     time.Time // start of the second in which lines are counted
 		lines      int
 		suppressed int // since the last line
 	}

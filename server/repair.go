@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// repairTimeout bounds the time until another member begins to send its state.
+	// repairTimeout is how long fetchState retries if no other member sends its state.
 	repairTimeout = 30 * time.Second
 	repairPause   = time.Second
 )

@@ -30,8 +30,8 @@ func isLogFile(output string) bool {
 	return true
 }
 
-// checkLogging refuses log rotation without limits that can be read, or without
-// exactly one file.
+// checkLogging refuses log rotation unless its JSON settings are valid and there is exactly
+// one log file.
 func (v *validator) checkLogging() {
 	if !v.LogRotation {
 		return
@@ -60,7 +60,8 @@ func (c *Config) openRotated(path string) (zapcore.WriteSyncer, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return nil, err
 	}
-	// The library opens the file with the first line. Here the error is seen at start.
+	// The library opens the file only at the first write. Opening it here reports errors at
+	// start.
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err

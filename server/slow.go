@@ -19,7 +19,7 @@ const slowPause = time.Second
 // The next line has the number of suppressed ones. Several goroutines may use it.
 type slowLines struct {
 	message string
-	key     string // of the limit in the line
+	key     string // the name of the log field for limit
 	limit   time.Duration
 	logger  *zap.Logger
 	now     func() time.Time
@@ -50,8 +50,7 @@ func (s *slowLines) note(took time.Duration, describe func() []zap.Field) {
 	s.logger.Warn(s.message, fields...)
 }
 
-// slowRequests returns the lines about requests that take long to be applied or read. Their
-// words are upstream's.
+// slowRequests returns a logger for slow applies and reads. It uses upstream's message.
 func (m *Member) slowRequests() *slowLines {
 	return &slowLines{message: "apply request took too long", key: "expected-duration", limit: m.config.WarningApplyDuration, logger: m.logger, now: time.Now}
 }
@@ -100,7 +99,7 @@ type slowCall struct {
 	code   codes.Code
 }
 
-// slowCalls has the calls that wait for their line. If it is full, further calls are not
+// slowCalls queues the calls that are to be logged. If it is full, further calls are not
 // logged.
 type slowCalls chan slowCall
 

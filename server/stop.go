@@ -47,7 +47,7 @@ func (m *Member) close() error {
 			errs = append(errs, err)
 		}
 	}
-	m.health.serving.Store(false) // the metrics ports are the last to close
+	m.health.serving.Store(false) // first, because the metrics ports stay open while clients drain
 	if m.service != nil {
 		m.service.Drain()
 	}
@@ -73,7 +73,7 @@ func (m *Member) close() error {
 	m.listeners.close()
 	if m.replica != nil {
 		close(m.stopTicks)
-		if err := m.replica.Close(); !errors.Is(err, replica.ErrRemoved) { // Failed has that
+		if err := m.replica.Close(); !errors.Is(err, replica.ErrRemoved) { // Failed reports a removal
 			note(err)
 		}
 	}
@@ -103,7 +103,7 @@ func (m *Member) close() error {
 }
 
 // giveAway transfers leadership if this member leads and there is another voter. It waits for
-// that, at most as long as an election takes.
+// the transfer, for one election timeout at most.
 func (m *Member) giveAway() {
 	if m.replica == nil || !m.replica.Status().IsLeader || m.replica.CanReadLocally() {
 		return

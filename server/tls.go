@@ -16,7 +16,7 @@ import (
 // secure reports whether the listener of a URL uses TLS.
 func secure(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
 
-// checkTLS refuses settings that exclude each other. The files are read at start.
+// checkTLS refuses conflicting or incomplete TLS settings. The files are read only at start.
 func (v *validator) checkTLS() {
 	if err := v.TLSProtocol.Validate(); err != nil {
 		v.refuse(err.Error(), "tls-min-version", "tls-max-version", "cipher-suites")
@@ -64,8 +64,8 @@ func (c *Config) asksClients() bool { return c.ClientCertAuth || c.ClientTrusted
 // asksPeers reports whether members that dial this one need a certificate.
 func (c *Config) asksPeers() bool { return c.PeerClientCertAuth || c.PeerTrustedCAFile != "" }
 
-// clientAllow returns the names that client certificates may have; none if clients are
-// not asked for a certificate.
+// clientAllow returns the names that client certificates must have. There is no restriction if
+// clients are not asked for a certificate.
 func (c *Config) clientAllow() *cert.Names {
 	if !c.asksClients() {
 		return &cert.Names{}
@@ -77,8 +77,8 @@ func (c *Config) clientAllow() *cert.Names {
 // is not if members need a certificate of a CA: no member would accept it.
 func (c *Config) makesPeerPair() bool { return c.PeerAutoTLS && c.PeerCertFile == "" && !c.asksPeers() }
 
-// selfSigned returns a self-signed certificate for listeners, in upstream's place in the data
-// directory. It returns nil if it is not wanted or not needed.
+// selfSigned describes a self-signed certificate for listeners, at upstream's path in the data
+// directory. It returns nil if wanted is false.
 func (c *Config) selfSigned(wanted bool, setting, name string, urls ...url.URL) *cert.SelfSigned {
 	if !wanted {
 		return nil
@@ -92,8 +92,8 @@ func (c *Config) selfSigned(wanted bool, setting, name string, urls ...url.URL) 
 	return &cert.SelfSigned{Dir: filepath.Join(c.directory(), "fixtures", name), Hosts: hosts, Years: c.SelfSignedYears, Setting: setting}
 }
 
-// clientTLS returns the configuration of the listeners for clients, or nil if none of them uses
-// TLS. It then warns about settings without effect.
+// clientTLS returns the TLS configuration of the client, console and metrics listeners, or nil
+// if none of them uses TLS. In either case it warns about settings without effect.
 func (c *Config) clientTLS(logger *zap.Logger) (*tls.Config, error) {
 	if err := c.checkDialPair(); err != nil {
 		return nil, err
@@ -152,8 +152,8 @@ func (c *Config) checkDialPair() error {
 	return err
 }
 
-// peerTLS returns the configuration of the listeners for other members, or nil if none of them
-// uses TLS. It then warns about settings without effect.
+// peerTLS returns the TLS configuration of the peer listeners, or nil if none of them uses TLS.
+// In either case it warns about settings without effect.
 func (c *Config) peerTLS(logger *zap.Logger) (*tls.Config, error) {
 	for _, u := range c.ListenPeerURLs {
 		if secure(u) {
@@ -192,9 +192,9 @@ func (c *Config) peerTLS(logger *zap.Logger) (*tls.Config, error) {
 	return s.Config(), nil
 }
 
-// peerClientTLS returns the configurations for dialing https URLs of other members, even if
-// this member has none. With a self-signed certificate it accepts any certificate, because it
-// cannot know those of the others.
+// peerClientTLS returns a source of TLS configurations for dialing other members, even if this
+// member has no https URL. With a self-signed certificate it accepts any certificate, because
+// those of the others cannot be verified.
 func (c *Config) peerClientTLS(logger *zap.Logger) (func() *tls.Config, error) {
 	files := c.peerFiles()
 	if c.PeerClientCertFile != "" {

@@ -14,8 +14,8 @@ import (
 // maxSamplingRate is the --distributed-tracing-sampling-rate that samples every trace.
 const maxSamplingRate = 1_000_000
 
-// trace returns a listener for calls that sends the spans of unary ones to a collector until
-// the member stops; nil without --enable-distributed-tracing.
+// trace returns a callback that sends the spans of unary calls to a collector until the
+// member stops. It returns nil without --enable-distributed-tracing.
 func (m *Member) trace(methods []rpc.Method) (func(rpc.EndedCall), error) {
 	c := m.config
 	if !c.DistributedTracing {
@@ -48,7 +48,7 @@ func unaryMethods(methods []rpc.Method) (map[string]bool, error) {
 		name := strings.ReplaceAll(strings.TrimPrefix(m.Path, "/"), "/", ".")
 		d, err := described.FindDescriptorByName(protoreflect.FullName(name))
 		if err != nil {
-			continue // reflection v1alpha, a stream
+			continue // reflection v1alpha has no descriptor here, and is a stream
 		}
 		if method, ok := d.(protoreflect.MethodDescriptor); ok {
 			unary[m.Path] = !method.IsStreamingClient() && !method.IsStreamingServer()

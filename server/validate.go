@@ -48,8 +48,8 @@ type validator struct {
 	known, found problems
 }
 
-// refuse adds a problem with the first of the settings. Nothing is added if one of the
-// settings has a problem already: the new one may only follow from that.
+// refuse adds a problem that cites the first of the settings. Nothing is added if one of the
+// settings has a problem already, because the new one may be a mere consequence.
 func (v *validator) refuse(text string, ids ...string) {
 	if !v.known.concern(ids...) && !v.found.concern(ids...) {
 		v.found = append(v.found, problem{about: ids, text: v.cite(ids[0]) + ": " + text})
@@ -68,7 +68,8 @@ func cite(c *Config, table []setting, id string) string {
 	return id
 }
 
-// origin returns where a setting was given; the flag if it was not.
+// origin returns where a setting was given. If it was not given, it returns its flag or file
+// key.
 func (c *Config) origin(s *setting) origin {
 	if o, ok := c.given[s.id()]; ok {
 		return o
@@ -79,10 +80,10 @@ func (c *Config) origin(s *setting) origin {
 	return origin{place: "--" + s.name}
 }
 
-// Given reports whether a setting was given, by the name of its flag.
+// Given reports whether the setting with this flag name was given.
 func (c *Config) Given(flag string) bool { return c.isGiven(flag) }
 
-// isGiven reports whether a setting was given by its id.
+// isGiven reports whether the setting with this id was given.
 func (c *Config) isGiven(id string) bool {
 	_, ok := c.given[id]
 	return ok
@@ -153,7 +154,7 @@ func (c *Config) neverCompacts() bool {
 	return c.AutoCompactionMode == compactor.ModeRevision && err == nil && d > 0
 }
 
-// checkOrigins refuses origins that no page can have.
+// checkOrigins refuses values of --cors that are not valid origins.
 func (v *validator) checkOrigins() {
 	for _, o := range v.CORS {
 		if o = strings.TrimSpace(o); o == "*" {
@@ -165,7 +166,7 @@ func (v *validator) checkOrigins() {
 	}
 }
 
-// settleToken reads the older spelling of --auth-token.
+// settleToken sets AuthToken from the older flags --auth-token-type and --auth-jwt-*.
 func (c *Config) settleToken() (found problems) {
 	v := validator{Config: c, table: settings(c)}
 	for _, older := range []string{"auth-token-type", "auth-jwt-sign-method", "auth-jwt-pub-key", "auth-jwt-priv-key"} {
@@ -187,7 +188,7 @@ func (c *Config) settleToken() (found problems) {
 	return nil
 }
 
-// advice returns a line for each setting that has no effect beside the others.
+// advice returns a warning for each setting that has no effect in this configuration.
 func (c *Config) advice() []string {
 	table := settings(c)
 	var lines []string

@@ -52,7 +52,7 @@ func (v *login) String() string {
 	return string(*v)
 }
 
-// word is one of a few words in lower case, given in any case.
+// word is a case-insensitive keyword, stored in lower case.
 type word string
 
 func (v *word) Set(s string) error { *v = word(strings.ToLower(strings.TrimSpace(s))); return nil }
@@ -73,7 +73,7 @@ func (v *list) Set(s string) error {
 func (v *list) String() string { return strings.Join(*v, ",") }
 func (v *list) plural()        {}
 
-// outputs are the values of --log-outputs. The words among them are given in any case.
+// outputs are the values of --log-outputs. Keywords such as stderr are case-insensitive.
 type outputs []string
 
 func (v *outputs) Set(s string) error {
@@ -272,8 +272,8 @@ func (v *duration) setFromFile(s string) error {
 	return nil
 }
 
-// parseDuration reads a number of units, or a duration that names its own and is a
-// multiple of unit.
+// parseDuration reads a plain number as a count of unit, or a duration such as "5s", which must
+// be a multiple of unit.
 func parseDuration(s string, unit time.Duration) (time.Duration, error) {
 	if n, err := parseWhole(s); err == nil {
 		if n < 0 || n > int64(math.MaxInt64/unit) {
@@ -288,8 +288,8 @@ func parseDuration(s string, unit time.Duration) (time.Duration, error) {
 	return d, err
 }
 
-// suites are names of cipher suites in the spelling of IANA. OpenSSL's names are accepted, too,
-// and those of the suites with ChaCha20 without their hash.
+// suites are IANA names of cipher suites. Set also accepts OpenSSL's names, and names without
+// the suffix _SHA256, as are common for ChaCha20.
 type suites []string
 
 func (v *suites) Set(s string) error {

@@ -48,5 +48,5 @@ func (m *Member) sayWaiting() {
 	m.logger.Warn("clients are not served yet: "+why, fields...)
 }
 
-// waitReport is the time between two such lines.
+// waitReport is the time between two calls of sayWaiting.
 const waitReport = 5 * time.Second

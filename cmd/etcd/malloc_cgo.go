@@ -2,14 +2,15 @@
 
 package main
 
-// The storage engine keeps its blocks and memtables in memory of the C library. By default
-// glibc has an arena for each thread. The others cannot use the freed memory of an arena, so
-// the member would need more from hour to hour.
+// The storage engine allocates its blocks and memtables with the C library's malloc. By
+// default glibc has an arena for each thread. Other threads cannot reuse the memory freed in
+// an arena, so the member's memory would grow from hour to hour.
 //
-// glibc maps pieces above a threshold separately, and returns them to the system when they
-// are freed. By default each such piece raises the threshold, up to 32 MiB. Then memtables
-// would be between blocks, and leave gaps. With a fixed threshold, glibc would return the
-// free end of the heap each time, unless the slack for that is set, too.
+// glibc maps allocations above a threshold separately, and returns them to the system when
+// they are freed. By default each such allocation raises the threshold, up to 32 MiB.
+// Memtables would then lie between blocks and fragment the heap. With a fixed threshold,
+// glibc would trim the free end of the heap each time, unless the trim threshold is set,
+// too.
 
 /*
 #include <malloc.h>

@@ -20,7 +20,7 @@ type Archive struct {
 	wake    chan struct{} // of capacity 1
 	running sync.WaitGroup
 	basing  atomic.Bool // a base is being made
-	failure string      // belongs to routine; see report
+	failure string      // the last logged failure, or ""; only routine uses it
 }
 
 // Start continues the archive of a member, as NewWriter does.
@@ -52,7 +52,7 @@ func (a *Archive) routine() {
 	defer again.Stop()
 	for stopping := false; !stopping; {
 		wake := a.wake
-		if a.failure != "" { // each attempt encodes all that waits
+		if a.failure != "" { // retry only on the ticker: each attempt encodes the waiting entries again
 			wake = nil
 		}
 		select {
@@ -70,7 +70,7 @@ func (a *Archive) routine() {
 	}
 }
 
-// report logs the first of equal failures, and their end.
+// report logs a failure unless it repeats the previous one, and logs the recovery.
 func (a *Archive) report(err error) {
 	failure, log := "", a.o.Logger.Error
 	var used *InUseError
@@ -94,7 +94,7 @@ func (a *Archive) report(err error) {
 	}
 }
 
-// addBase makes a base while entries are written.
+// addBase makes a base, concurrently with the writing of entries.
 func (a *Archive) addBase() {
 	defer a.basing.Store(false)
 	if err := a.AddBase(a.stop); err != nil {

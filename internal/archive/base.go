@@ -9,13 +9,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// BaseDue reports whether a base has to be made now. The caller calls AddBase then. BaseDue belongs to the
-// caller of Write.
+// BaseDue reports whether a base has to be made now. If so, the caller must call AddBase. BaseDue must not
+// run concurrently with Write.
 func (w *Writer) BaseDue() bool {
 	now := w.o.Now()
 	due := w.wantBase.Load() || w.since > baseEntries || now.Sub(w.baseMade) > w.o.BasePause
 	pause := time.Duration(w.baseAfter.Load() - now.UnixNano())
-	if w.Last() == 0 || !due || pause > 0 && pause <= baseRetry { // a longer one comes from a clock that was ahead
+	if w.Last() == 0 || !due || pause > 0 && pause <= baseRetry { // a longer pause means that the clock was ahead
 		return false
 	}
 	w.wantBase.Store(false)
@@ -23,11 +23,12 @@ func (w *Writer) BaseDue() bool {
 	return true
 }
 
-// HasBase reports whether there is a base behind the last gap: all later states can be restored.
+// HasBase reports whether a base was begun after the last gap and has not failed. Once it is written, all
+// later states can be restored.
 func (w *Writer) HasBase() bool { return w.Last() > 0 && !w.wantBase.Load() }
 
-// AddBase deletes what is older than the retention, and adds the present state to the archive. If it fails,
-// BaseDue reports true again after a while. It ends early when stop is closed.
+// AddBase deletes the files that the retention no longer needs, and adds the present state to the archive.
+// If it fails, BaseDue reports true again after baseRetry. It ends early when stop is closed.
 func (w *Writer) AddBase(stop <-chan struct{}) error {
 	err := w.base(stop)
 	if err != nil {

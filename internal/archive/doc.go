@@ -4,7 +4,7 @@
 // The folder has snapshots of the whole state, and between them all entries of the log that were
 // applied:
 //
-//	base-INDEX-REVISION-TIME.db   the state behind entry INDEX, as a snapshot file; TIME is in Unix seconds
+//	base-INDEX-REVISION-TIME.db   the state after entry INDEX, as a snapshot file; TIME is in Unix seconds
 //	entries-INDEX.log             entries from INDEX on
 //
 // INDEX is in hexadecimal with 16 digits, the other numbers are decimal. A file of entries begins with a
@@ -13,7 +13,7 @@
 //
 //	length 4 | CRC-32C 4 | time 8 | entry
 //
-// The integers are little-endian. Length and checksum are those of the time, which is in Unix
-// nanoseconds, and the entry, a raftpb.Entry. A file may end within a record: the member was killed,
-// and goes on with that entry in the next file.
+// The integers are little-endian. The time is in Unix nanoseconds, and the entry is a raftpb.Entry.
+// Length and checksum cover both. If the member was killed, a file may end within a record. The next file
+// then has that entry.
 package archive

@@ -60,7 +60,7 @@ func list(fs vfs.FS, dir string) (bases []base, segments []segment, err error) {
 	return bases, segments, err
 }
 
-// lastFile returns the newest file of an archive, or "".
+// lastFile returns the name of the newest segment. Without segments it returns that of the newest base, or "".
 func lastFile(bases []base, segments []segment) string {
 	switch {
 	case len(segments) > 0:
@@ -95,7 +95,7 @@ func prune(fs vfs.FS, dir string, now time.Time, retention time.Duration) error 
 	return nil
 }
 
-// remove deletes a file. Write and AddBase may do so at the same time.
+// remove deletes a file. A missing file is no error, because Write and AddBase may prune concurrently.
 func remove(fs vfs.FS, path string) error {
 	if err := fs.Remove(path); !errors.Is(err, iofs.ErrNotExist) {
 		return err
@@ -103,8 +103,8 @@ func remove(fs vfs.FS, path string) error {
 	return nil
 }
 
-// oldestNeeded returns the place of the newest base that is older than the retention, or 0. A base whose time is
-// wrong, because the clock was, neither takes others with it nor keeps them.
+// oldestNeeded returns the index in bases of the newest base that is older than the retention, or 0. A base with
+// a timestamp from a wrong clock neither causes nor prevents the deletion of others.
 func oldestNeeded(bases []base, now time.Time, retention time.Duration) (place int) {
 	var newest, last time.Time
 	for _, b := range bases {

@@ -7,7 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// localTypes are the file systems that one machine at a time has: ext2 to ext4, XFS, Btrfs, F2FS, ZFS and tmpfs.
+// localTypes are the file systems that only one machine mounts at a time: ext2 to ext4, XFS, Btrfs, F2FS, ZFS
+// and tmpfs.
 var localTypes = []uint32{0xef53, 0x58465342, 0x9123683e, 0xf2f52010, 0x2fc12fc1, 0x01021994}
 
 // isLocal reports whether no other machine can write to a directory.

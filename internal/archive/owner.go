@@ -19,7 +19,7 @@ import (
 const (
 	lockFile  = "lock"
 	ownerFile = "owner"
-	// beatPause is the time between two changes of the file owner.
+	// beatPause is the time between two heartbeats, each of which rewrites ownerFile.
 	beatPause = 10 * time.Second
 	// silence is the time after which an owner that does not change its file counts as dead.
 	silence = 30 * time.Second
@@ -29,7 +29,7 @@ const (
 type Owner struct {
 	// ID differs between all processes.
 	ID string `json:"id"`
-	// Boot identifies the run of the operating system; "" if it is unknown.
+	// Boot is the boot ID of the operating system; "" if it is unknown.
 	Boot string `json:"boot,omitempty"`
 	Host string `json:"host,omitempty"`
 	PID  int    `json:"pid,omitempty"`
@@ -46,7 +46,7 @@ func NewOwner() Owner {
 type InUseError struct {
 	Dir   string
 	Owner Owner // its ID is "" if it is unknown
-	// Alive is true if the owner was seen at work. Otherwise it may have been killed.
+	// Alive is true if the owner was seen to hold the lock or write a heartbeat. Otherwise it may have been killed.
 	Alive bool
 }
 
@@ -61,7 +61,7 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("%s was not released%s: it is used when its owner has been silent for %v", e.Dir, by, silence)
 }
 
-// claim is the content of the file owner.
+// claim is the content of ownerFile.
 type claim struct {
 	Owner
 	Beats uint64 `json:"beats"` // changes regularly while the owner is alive
@@ -70,11 +70,11 @@ type claim struct {
 
 // ownership lets one process at a time write to a folder. There are two signs of an owner:
 //
-//   - It has locked the file lock. The lock of a dead process is free at once. Some network file systems lock a file only
+//   - It has locked lockFile. The lock of a dead process is free at once. Some network file systems lock a file only
 //     against processes of the same machine, or not at all.
-//   - It changes the file owner every beatPause.
+//   - It rewrites ownerFile every beatPause.
 //
-// Its methods can be called at any time.
+// Its methods are safe for concurrent use.
 type ownership struct {
 	fs   vfs.FS
 	dir  string
@@ -88,10 +88,10 @@ type ownership struct {
 		held   bool
 		lock   io.Closer // nil if the file system has no locks
 		beats  uint64
-		beaten time.Time // when this process has changed the file last
+		beaten time.Time // when this process last wrote ownerFile
 
-		other     claim     // of another process, as it was read last
-		since     time.Time // when it was read first
+		other     claim     // the last claim read from another process
+		since     time.Time // when other was first read
 		contested bool
 	}
 }
@@ -136,7 +136,7 @@ func isBusy(err error) bool {
 	return err != nil && !isUnsupported(err) && (errors.Is(err, syscall.EAGAIN) || !errors.As(err, &path))
 }
 
-// isUnsupported reports whether a file system has no locks.
+// isUnsupported reports whether err means that the file system has no locks.
 func isUnsupported(err error) bool {
 	return errors.Is(err, syscall.ENOLCK) || errors.Is(err, syscall.ENOSYS) || errors.Is(err, errors.ErrUnsupported)
 }
@@ -163,7 +163,7 @@ func (o *ownership) admitLocked(is claim, locked bool) error {
 	return nil
 }
 
-// keep reports whether this process is the owner. It changes the file owner if that is due.
+// keep reports whether this process is the owner. It writes a heartbeat to ownerFile if one is due.
 func (o *ownership) keep() (bool, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -176,8 +176,8 @@ func (o *ownership) keep() (bool, error) {
 	return true, o.beatLocked(false)
 }
 
-// confirm returns an error if this process is not the owner. It reads the file owner, and is called before names in the
-// folder change.
+// confirm reads ownerFile and returns an error if this process is not the owner. It is called before files in the folder
+// are renamed or deleted.
 func (o *ownership) confirm() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -205,7 +205,7 @@ func (o *ownership) unlockLocked() (err error) {
 	return err
 }
 
-// release lets another process have the folder. If the disk fails, that one finds out by itself.
+// release marks the folder as free and unlocks it. If the write fails, the next process takes over as after a crash.
 func (o *ownership) release() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -216,7 +216,7 @@ func (o *ownership) release() error {
 	return errors.Join(err, o.unlockLocked())
 }
 
-// isContested reports whether another process has written to the folder, or tried to.
+// isContested reports whether this process has seen another one hold the lock or change ownerFile.
 func (o *ownership) isContested() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -225,7 +225,7 @@ func (o *ownership) isContested() bool {
 
 func (o *ownership) path() string { return o.fs.PathJoin(o.dir, ownerFile) }
 
-// read returns the content of the file owner, or nothing if it is missing.
+// read returns the content of ownerFile, or the zero claim if the file is missing.
 func (o *ownership) read() (c claim, err error) {
 	b, err := readFile(o.fs, o.path())
 	if len(b) > 0 && err == nil && (json.Unmarshal(b, &c) != nil || c.ID == "") {
@@ -234,7 +234,7 @@ func (o *ownership) read() (c claim, err error) {
 	return c, err
 }
 
-// beatLocked writes the file owner.
+// beatLocked writes a heartbeat to ownerFile.
 func (o *ownership) beatLocked(free bool) error {
 	o.mu.beats++
 	o.mu.beaten = o.now()

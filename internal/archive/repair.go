@@ -13,8 +13,8 @@ import (
 // two differ, the snapshots in the archive may be corrupt.
 const repairFile = "repair"
 
-// NoteRepair notes in a data directory that its corrupt state is replaced. It must be called before that: the archive may be
-// out of reach until the member has been started many times.
+// NoteRepair records in a data directory that its corrupt state is about to be replaced. It must be called before the
+// replacement. The record is durable, because the archive may stay unreachable over many restarts.
 func NoteRepair(fs vfs.FS, dataDir string) error { return noteRepair(fs, dataDir, rand.Text()) }
 
 func noteRepair(fs vfs.FS, dir, id string) error {
@@ -24,7 +24,7 @@ func noteRepair(fs vfs.FS, dir, id string) error {
 	return syncDir(fs, dir)
 }
 
-// LastRepair returns the ID of the last repair that a directory knows of, or "".
+// LastRepair returns the ID of the last repair recorded in a directory, or "".
 func LastRepair(fs vfs.FS, dir string) (string, error) {
 	b, err := readFile(fs, fs.PathJoin(dir, repairFile))
 	return string(b), err

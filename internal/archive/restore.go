@@ -16,7 +16,7 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// Moment is a state in the past: the one of a revision, or, if Revision is 0, the one at a time.
+// Moment selects a past state by its revision or, if Revision is 0, by its time.
 type Moment struct {
 	Revision int64
 	Time     time.Time
@@ -29,7 +29,7 @@ func (m Moment) String() string {
 	return m.Time.Format(time.RFC3339)
 }
 
-// before reports whether a base was made before the moment.
+// before reports whether a base was made at or before the moment.
 func (m Moment) before(b base) bool {
 	if m.Revision > 0 {
 		return b.revision <= m.Revision
@@ -37,8 +37,8 @@ func (m Moment) before(b base) bool {
 	return !b.made.After(m.Time)
 }
 
-// begin returns the place of the newest base before the moment, or -1. A base with an earlier time than the one before
-// it was made while the clock was behind, and may have later changes.
+// begin returns the index in bases of the newest base at or before the moment, or -1. A search by time skips a base dated
+// earlier than its predecessor: it was made while the clock was behind, and may have later changes.
 func (m Moment) begin(bases []base) int {
 	at := -1
 	for i, b := range bases {
@@ -55,9 +55,9 @@ type Restored struct {
 	Index    uint64 // the last entry
 	// Time is when the last entry was applied. The archive may end before the moment that was asked for.
 	Time time.Time
-	// Unread names the end of a file that cannot be read, if the archive ends there: it was being written, or is damaged.
+	// Unread describes the unreadable tail of a file, if the archive ends there. The tail was being written, or is damaged.
 	Unread string
-	// SetBack is true if the clock of the member was set back, so that later states have the same time.
+	// SetBack is true if the member's clock was set back, so that later states also match the requested time.
 	SetBack bool
 }
 
@@ -150,7 +150,7 @@ type replay struct {
 	to       Moment
 	base     base
 	isFirst  bool   // base is the oldest one
-	nextBase uint64 // the last entry in the base behind it
+	nextBase uint64 // the entry index of the following base; MaxUint64 if there is none
 	store    *store.Store
 	machine  *machine.Machine
 	settings Settings        // of machine
@@ -216,7 +216,7 @@ func (p *replay) begin(settings Settings) error {
 	return p.load(a.Revision, settings)
 }
 
-// load makes the machine over the store.
+// load creates the state machine on the store.
 func (p *replay) load(revision int64, settings Settings) error {
 	keys, err := mvcc.Load(p.store, revision, 1<<20)
 	if err != nil {
@@ -227,7 +227,7 @@ func (p *replay) load(revision int64, settings Settings) error {
 	return err
 }
 
-// segment applies the entries of a file. later are the files behind it. It reports whether the moment is reached.
+// segment applies the entries of a file, and reports whether the moment is reached. later are the files after it.
 func (p *replay) segment(s segment, later []segment) (done bool, err error) {
 	r, err := openSegment(p.fs, p.fs.PathJoin(p.dir, s.name))
 	if err != nil {
@@ -284,8 +284,8 @@ func (p *replay) segment(s segment, later []segment) (done bool, err error) {
 	}
 }
 
-// isSetBack reports whether entries behind the moment, and before the next base, have times before it. It reads the rest of a
-// file, and the first entry of each later one.
+// isSetBack reports whether a later entry, before the next base, is dated at or before the requested time. It reads the rest
+// of r, and the first entry of each later file.
 func (p *replay) isSetBack(r *segmentReader, later []segment) bool {
 	for {
 		got, err := r.next()

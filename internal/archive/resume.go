@@ -47,7 +47,8 @@ func (w *Writer) foreignError() error {
 	return fmt.Errorf("%s has the archive of another member with the same ID: move it away, or give this member another --archive-dir", w.o.Dir)
 }
 
-// resume finds out up to where the archive goes.
+// resume finds the end of the archive and prepares to append to it. It renames an archive with another
+// history, or one from before the last repair.
 func (w *Writer) resume() error {
 	if err := w.makeDir(); err != nil {
 		return err
@@ -71,7 +72,7 @@ func (w *Writer) resume() error {
 		}
 		a, repair = &inspected{}, ""
 	}
-	if repair != w.o.Repair { // there is nothing yet
+	if repair != w.o.Repair { // the folder has no bases or segments yet
 		if err := noteRepair(w.o.FS, w.o.Dir, w.o.Repair); err != nil {
 			return err
 		}
@@ -121,12 +122,12 @@ func (w *Writer) rewrite(a *inspected) error {
 	return err
 }
 
-// inspected is what an earlier life of the member has left.
+// inspected describes the archive that an earlier run of the member has left.
 type inspected struct {
-	last  string // file; "" if there is none
+	last  string // the result of lastFile
 	bases []base
-	// tail are the records that were written last. They are written again: if a sync has failed, and the process
-	// has ended since, they may be in memory only.
+	// tail has the records that were written last. They are written again: if the earlier process ended after a
+	// failed sync, they may be in the page cache only.
 	tail   []record
 	header        // for a file that begins with tail
 	gap    uint64 // the first entry after the newest gap
@@ -181,7 +182,7 @@ func (w *Writer) continues(last *raftpb.Entry) bool {
 		return w.log.sums[index-first] == sum(last)
 	case w.owner.isContested(): // another member may have written it
 		return false
-	case n == 0: // the log begins behind a snapshot: of the leader, or of a backup, which has fewer entries
+	case n == 0: // the log is empty after a snapshot; one from a backup has a lower index than the archive
 		return index <= w.applied
 	}
 	return index < first
@@ -230,7 +231,7 @@ func (w *Writer) moveAside() error {
 	}
 }
 
-// makeDir makes the folder, and makes the names on the way to it durable.
+// makeDir creates the folder, and syncs its parent directories.
 func (w *Writer) makeDir() error {
 	if err := w.o.FS.MkdirAll(w.o.Dir, 0o700); err != nil {
 		return err

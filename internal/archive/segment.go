@@ -21,7 +21,8 @@ const (
 	recordFrame = 8
 	// maxRecord bounds the memory that a damaged length can take.
 	maxRecord = 1 << 30
-	// readBytes is the size of a read. Of many files, only the first line is read.
+	// readBytes is the size of the read buffer. It is small because often only the first line of a
+	// file is needed.
 	readBytes = 64 << 10
 )
 
@@ -73,9 +74,10 @@ type segmentReader struct {
 	file vfs.File
 	in   *bufio.Reader
 	left int64
-	// unread is the number of bytes behind the last whole record. It is set when next returns io.EOF.
+	// unread is the number of bytes after the last whole record. It is valid once next has returned
+	// io.EOF.
 	unread int64
-	// empty says that the member was killed before it had written the first line.
+	// empty is true if the file ends before its first line is complete.
 	empty bool
 }
 
@@ -109,7 +111,7 @@ func (r *segmentReader) begin() error {
 	return json.Unmarshal([]byte(text), &r.header)
 }
 
-// next returns the next record, and io.EOF behind the last whole one.
+// next returns the next record, or io.EOF after the last intact one.
 func (r *segmentReader) next() (record, error) {
 	var frame [recordFrame]byte
 	if r.unread = r.left; r.left < recordFrame {
@@ -137,13 +139,13 @@ func (r *segmentReader) next() (record, error) {
 	return record{time.Unix(0, int64(binary.LittleEndian.Uint64(b))), e}, nil
 }
 
-// tail reads to the end, and returns the records that may have been written last, by one write.
+// tail reads to the end, and returns the records that may belong to the last write.
 func (r *segmentReader) tail() (records []record, err error) {
 	var begins []int64 // of the records, in bytes before the end of the file
 	for {
 		begin := r.left
 		got, err := r.next()
-		if err == io.EOF { // the log of the member still has what a crash has cut off
+		if err == io.EOF { // the member's log still has the entries that a crash has cut off
 			return records, nil
 		}
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 // Options has the settings of an archive.
 type Options struct {
 	FS vfs.FS
-	// Dir is the folder of this member alone.
+	// Dir is the folder of the archive. No other member may use it.
 	Dir string
 	// Retention is how far back states can be restored.
 	Retention time.Duration
@@ -37,16 +37,16 @@ type Options struct {
 	Logger *zap.Logger
 }
 
-// Snapshot is the state behind an entry, as a snapshot file.
+// Snapshot is the state after an entry, as a snapshot file.
 type Snapshot interface {
-	// Position returns the entry and the revision.
+	// Position returns the index of that entry, and the revision.
 	Position() (index uint64, revision int64)
 	io.WriterTo
 	io.Closer
 }
 
 const (
-	// maxWaiting is how many bytes of entries wait for the disk of the archive.
+	// maxWaiting limits the bytes of entries that wait to be written.
 	maxWaiting   = 64 << 20
 	segmentBytes = 64 << 20
 	basePause    = 24 * time.Hour
@@ -59,28 +59,28 @@ const (
 	entryBytes = 200
 )
 
-// Writer writes the archive of a member. It has no goroutines. Take, Retained and Last may be called
-// at any time, AddBase beside Write.
+// Writer writes the archive of a member. It has no goroutines. Take, Retained and Last may be called at any
+// time. AddBase may run concurrently with Write.
 type Writer struct {
 	o     Options
 	owner ownership
-	last  atomic.Uint64 // the entry up to which all is in the archive
+	last  atomic.Uint64 // the index of the newest entry in the archive
 
 	mu struct {
 		sync.Mutex
 		waiting []record
 		bytes   int
-		// oldest is the first entry that is neither in the archive nor given up; 0 means none.
+		// oldest is the index of the first entry that was neither archived nor dropped; 0 means none.
 		oldest uint64
 	}
 
-	// These belong to Write.
-	log      checksums     // of the member when it started, until the archive is continued
-	applied  uint64        // the last entry in the state of the member then
+	// The goroutine that calls Write owns these fields.
+	log      checksums     // of the member's log at its start; cleared by resume
+	applied  uint64        // the member's applied index when log was set
 	foreign  string        // the last file of an archive that belongs to another member; "" if there is none
-	next     uint64        // entry; 0 until the archive is continued
-	newest   *raftpb.Entry // in the archive; nil if it is unknown
-	pruned   time.Time     // after a failure
+	next     uint64        // the index of the next entry to write; 0 before resume
+	newest   *raftpb.Entry // the last entry in the archive; nil if it is unknown
+	pruned   time.Time     // when makeRoom last pruned
 	segment  vfs.File
 	written  int  // bytes of the segment
 	afterGap bool // entries are missing before next
@@ -88,7 +88,7 @@ type Writer struct {
 	baseMade time.Time
 
 	wantBase  atomic.Bool
-	baseAfter atomic.Int64 // Unix nanoseconds: no base is made before
+	baseAfter atomic.Int64 // the earliest time for the next base, in Unix nanoseconds
 }
 
 // NewWriter continues the archive of a member. log has the entries in the log of the member at its start,
@@ -104,7 +104,7 @@ func NewWriter(o Options, log []*raftpb.Entry, applied uint64) *Writer {
 	for n < len(log) && log[n].GetIndex() <= applied {
 		n++
 	}
-	w.wait(log[:n], min(size(log[:n]), maxWaiting/2)) // they are in memory in any case
+	w.wait(log[:n], min(size(log[:n]), maxWaiting/2)) // their size counts only in part: they are in memory anyway
 	return w
 }
 
@@ -122,7 +122,7 @@ func oldest(records []record) uint64 {
 	return records[0].entry.GetIndex()
 }
 
-// wait adds entries to the waiting ones. They count as so many bytes.
+// wait queues entries, and counts bytes against maxWaiting.
 func (w *Writer) wait(entries []*raftpb.Entry, bytes int) {
 	now := w.o.Now()
 	for _, e := range entries {
@@ -146,11 +146,11 @@ func (w *Writer) Take(entries []*raftpb.Entry) {
 	w.wait(entries, bytes)
 }
 
-// Last returns the newest entry in the archive.
+// Last returns the index of the newest entry in the archive.
 func (w *Writer) Last() uint64 { return w.last.Load() }
 
-// Retained returns the last entry that the log of the member may forget: after a crash, the archive gets
-// later ones from there.
+// Retained returns the index of the last entry that the member's log may delete. After a crash, the archive
+// gets the later entries from that log.
 func (w *Writer) Retained() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -190,17 +190,19 @@ func (w *Writer) appendWaiting() error {
 	return err
 }
 
-// makeRoom deletes files that are older than the retention after a failed write, because the disk may be full.
+// makeRoom prunes the archive, at most once in baseRetry. It is called after a failed write, because the disk
+// may be full.
 func (w *Writer) makeRoom() {
 	now := w.o.Now()
 	if since := now.Sub(w.pruned); since >= 0 && since < baseRetry {
 		return
 	}
 	w.pruned = now
-	_ = prune(w.o.FS, w.o.Dir, now, w.o.Retention) // the error of the write counts
+	_ = prune(w.o.FS, w.o.Dir, now, w.o.Retention) // the caller returns the error of the write
 }
 
-// append writes records, durably. Entries may be missing between them: a snapshot of the leader had them.
+// append writes records, durably. Their indexes may have gaps where the member installed a snapshot of the
+// leader.
 func (w *Writer) append(records []record) error {
 	for len(records) > 0 {
 		n := 1
@@ -236,7 +238,7 @@ func (w *Writer) appendRun(records []record) error {
 			return err
 		}
 		if err := w.write(b); err != nil {
-			w.endSegment() // its end is unknown; the next one begins with these entries
+			w.endSegment() // the segment may be torn; the next one begins with these entries
 			return err
 		}
 		w.newest = records[n-1].entry
@@ -262,10 +264,10 @@ func (w *Writer) write(records []byte) error {
 	return w.segment.Sync()
 }
 
-// batchBytes is the size of the records that are written and synced at once, unless it is one record.
+// batchBytes limits the records that are written and synced at once. A single record may exceed it.
 const batchBytes = 1 << 20
 
-// batch encodes the first records, and returns how many.
+// batch encodes records up to batchBytes, and returns the encoding and the number of records in it.
 func batch(records []record) (b []byte, n int, err error) {
 	for n < len(records) {
 		before := len(b)
@@ -280,8 +282,8 @@ func batch(records []record) (b []byte, n int, err error) {
 	return b, n, nil
 }
 
-// beginSegment makes a file of entries with the first records. It gets its name when they are durable: it may
-// replace a file with the same entries.
+// beginSegment creates a file of entries with its first records. The file gets its final name only when they
+// are durable, because it may replace a file with the same entries.
 func (w *Writer) beginSegment(first uint64, h header, records []byte) error {
 	line, err := h.line()
 	if err != nil {
@@ -318,10 +320,10 @@ func (w *Writer) endSegment() {
 	}
 }
 
-// Close closes the file of entries, behind the last Write, and lets other processes have the folder.
+// Close closes the file of entries and releases the folder. It is called after the last Write.
 func (w *Writer) Close() {
 	w.endSegment()
-	_ = w.owner.release() // without it, they wait for a while
+	_ = w.owner.release() // if this fails, the next owner may have to wait for a while
 }
 
 func syncDir(fs vfs.FS, dir string) error {

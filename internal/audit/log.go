@@ -35,9 +35,9 @@ type Log struct {
 	file    *os.File
 	out     *bufio.Writer
 	line    []byte
-	lines   uint64 // in out; never too few
+	lines   uint64 // an upper bound of the lines buffered in out
 	failing bool
-	told    uint64 // the part of dropped that was logged
+	told    uint64 // the value of dropped when it was last logged
 }
 
 // Open appends to the file at path. A new file can be read by its owner only. The caller must

@@ -32,7 +32,7 @@ type Record struct {
 	bytes int // of Keys
 }
 
-// Range is a key, or a range up to an end, which has the form of requests. Long keys are cut;
+// Range is a key or a key range; End is as range_end in requests. Long keys are truncated;
 // Long and LongEnd then have the original lengths.
 type Range struct {
 	Key, End      string
@@ -60,8 +60,7 @@ func (r *Record) AddKeys(key, end []byte) {
 	r.Keys = append(r.Keys, named)
 }
 
-// beginning returns the first bytes of a key, at most most of them. It does not split UTF-8
-// characters.
+// beginning truncates a key to the byte limit most. It does not split UTF-8 characters.
 func beginning(key []byte, most int) string {
 	if len(key) <= most {
 		return string(key)

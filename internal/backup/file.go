@@ -42,7 +42,7 @@ func Open(fs vfs.FS, path string) (*File, error) {
 	return file, nil
 }
 
-// pageUnit divides the size of each page of a database.
+// Every page size of a database is a multiple of pageUnit.
 const pageUnit = 512
 
 func (f *File) open() error {
@@ -82,7 +82,7 @@ func (f *File) Verify() error {
 	return nil
 }
 
-// Index returns the last entry that was applied to the database.
+// Index returns the index of the last entry that was applied to the database.
 func (f *File) Index() (index uint64, err error) {
 	_, err = f.db.ForEach(metaBucket, func(key, value []byte) (err error) {
 		if string(key) == indexKey {

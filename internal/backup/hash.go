@@ -25,7 +25,7 @@ func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 	}); err != nil {
 		return h, f.wrap(err)
 	}
-	// The records up to the compacted revision that a compaction leaves there.
+	// kept has the newest record of each key that is live at the requested revision.
 	kept := map[string]store.Revision{}
 	if err := f.records(func(r store.Revision, tombstone bool, _, value []byte) error {
 		newest = r.Main

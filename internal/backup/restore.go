@@ -34,7 +34,8 @@ type Options struct {
 
 var errNoKeys = errors.New("the file has no bucket \"key\": it is not a snapshot of etcd")
 
-// batchBytes is the size at which a batch is written. The engine uses the memory of smaller batches again.
+// batchBytes is the size at which a batch is committed. The storage engine reuses the memory of small
+// batches.
 const batchBytes = 512 << 10
 
 // Restore writes the state of a snapshot into an empty store, as the first state of a new
@@ -67,7 +68,8 @@ func (f *File) Convert(to *store.Store) (store.Applied, error) {
 	})
 }
 
-// write puts the state of the file into a store. change may alter everything but the keys before.
+// write puts the state of the file into a store. Before the last commit it calls change, which may alter
+// the members, the applied position and the compacted revision.
 func (f *File) write(to *store.Store, change func(*restoring) error) (store.Applied, error) {
 	r := restoring{file: f, store: to, batch: to.NewBatch(), compacted: -1}
 	err := r.read()
@@ -84,7 +86,7 @@ func (f *File) write(to *store.Store, change func(*restoring) error) (store.Appl
 	return r.applied, nil
 }
 
-// restoring is a state that is written into a store.
+// restoring has the progress of writing a snapshot file into a store.
 type restoring struct {
 	file      *File
 	store     *store.Store
@@ -151,7 +153,7 @@ func (r *restoring) record(key, value []byte) error {
 		return err
 	}
 	r.applied.Revision = rev.Main
-	if len(value) == 0 { // it stands for the revision alone
+	if len(value) == 0 { // an empty record only marks the revision; see markRevision
 		return nil
 	}
 	return mvcc.SetRecord(r.batch, rev, tombstone, value)

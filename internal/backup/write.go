@@ -40,14 +40,14 @@ type Snapshot struct {
 // with. It reads the whole store once.
 func New(s *store.Store) (*Snapshot, error) { return NewPaced(s, nil) }
 
-// NewPaced is New for a store of a running member. rest, if set, is called now and then, here
-// and while the file is written, and may wait so that requests go on.
+// NewPaced is New for a store of a running member. rest, if set, is called regularly, here and while the file is written. It
+// may sleep to leave processor time to requests.
 func NewPaced(s *store.Store, rest func()) (*Snapshot, error) {
 	return newFor(s, version.Storage, rest)
 }
 
-// NewFor is New for an earlier version, such as "3.6.0". Its members refuse a cluster of a later
-// version, so the file has this one for the cluster.
+// NewFor is New for an earlier version, such as "3.6.0". Members of that version refuse a later cluster version, so the
+// cluster version in the file is lowered to target.
 func NewFor(s *store.Store, target string) (*Snapshot, error) { return newFor(s, target, nil) }
 
 func newFor(s *store.Store, target string, rest func()) (*Snapshot, error) {
@@ -203,20 +203,20 @@ func (f *Snapshot) cluster(put func(key, value []byte) error) error {
 	return put([]byte(downgradeKey), value)
 }
 
-// downgrade is the version that a cluster is being brought back to, as upstream's files have it.
+// downgrade is the target version of a downgrade, in upstream's format.
 type downgrade struct {
 	Target  string `json:"target-version"`
 	Enabled bool   `json:"enabled"`
 }
 
-// The work between two calls of rest is counted in bytes, and takes a fifth of a millisecond at most. To find a record costs as much as
-// to write recordWork more bytes of it.
+// Work is counted in bytes. restWork is the work between two calls of rest, and takes 0.2 ms at most. recordWork is the cost
+// of finding a record, which is added to its size.
 const (
 	restWork   = 64 << 10
 	recordWork = 512
 )
 
-// worked calls rest when enough records were read. bytes is the size of the newest.
+// worked counts a record of this size, and calls rest when restWork is reached.
 func (f *Snapshot) worked(bytes int) {
 	if f.work += recordWork + bytes; f.rest != nil && f.work >= restWork {
 		f.rest()
@@ -284,7 +284,7 @@ func (f *Snapshot) planKeys(w *bolt.Writer) error {
 	return f.markRevision(last, w.Put)
 }
 
-// markRevision puts an empty record at the present revision if the last record does not show it.
+// markRevision puts an empty record at the present revision if neither the last record nor the compaction has that revision.
 func (f *Snapshot) markRevision(last int64, put func(key, value []byte) error) error {
 	if now := f.applied.Revision; now > max(last, 1) && (!f.hasCompacted || now > f.compacted) {
 		return put(appendRevision(nil, store.Revision{Main: now}), nil)
@@ -360,8 +360,8 @@ func (f *Snapshot) meta(put func(key, value []byte) error) error {
 	}{
 		{"confState", conf},
 		{indexKey, binary.BigEndian.AppendUint64(nil, f.applied.Index)},
-		// Without the key finishedCompactRev, a member ends the compaction again. This
-		// store may still have records of it.
+		// The key finishedCompactRev is left out, so that a member repeats the compaction. This store may still have records that
+		// the compaction deletes.
 		{scheduledCompactKey, appendRevision(nil, store.Revision{Main: f.compacted})},
 		{storageVersionKey, []byte(f.version)},
 		{termKey, binary.BigEndian.AppendUint64(nil, f.applied.Term)},

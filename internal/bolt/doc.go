@@ -5,12 +5,12 @@
 // no file of its own on the member's disk. The bbolt library cannot do that: it
 // changes pages of a file in place.
 //
-// Open reads a file that may be damaged. Every offset and every length is checked
-// before it is used, and an error names the page. The library maps the file into
-// memory, and ends the process when it meets such a page.
+// Open reads a file that may be damaged. Every offset and every length is checked before it
+// is used, and an error names the page. The bbolt library maps the file into memory, and
+// crashes on a damaged page.
 //
-// A file consists of pages of equal size. Pages 0 and 1 hold the same meta data,
-// which names the root: a B+ tree of buckets. Each bucket is a B+ tree of keys and
-// values. Integers have the byte order of the machine that wrote the file; only
-// little-endian files are supported.
+// A file consists of pages of equal size. Pages 0 and 1 each hold a version of the meta
+// data; the newer valid one counts. It names the root: a B+ tree of buckets. Each bucket is
+// a B+ tree of keys and values. Integers have the byte order of the machine that wrote the
+// file; only little-endian files are supported.
 package bolt

@@ -34,8 +34,8 @@ var order = binary.LittleEndian
 type meta struct {
 	pageSize uint32
 	root     uint64 // page of the tree of buckets
-	freelist uint64 // page
-	pages    uint64 // how many the file has
+	freelist uint64 // page of the list of free pages
+	pages    uint64 // number of pages in the file
 	txid     uint64 // of the transaction that wrote the meta data
 }
 
@@ -60,7 +60,7 @@ func (m *meta) append(b []byte) []byte {
 	return order.AppendUint64(b, checksum(b[begin:]))
 }
 
-// parseMeta returns the meta data in b, which has metaBytes. ok is false if it is
+// parseMeta returns the meta data in b, which is metaBytes long. ok is false if it is
 // damaged or of an unknown version.
 func parseMeta(b []byte) (m meta, ok bool) {
 	m = meta{

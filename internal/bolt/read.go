@@ -11,7 +11,7 @@ var ErrNoDatabase = errors.New("not a bbolt database")
 
 const (
 	maxPageSize = 64 << 10
-	maxDepth    = 32 // of a tree; one of this depth has more pages than a disk
+	maxDepth    = 32 // a tree of this depth would not fit on any disk
 	// maxElement bounds the memory that a damaged length can take.
 	maxElement = 1 << 30
 )
@@ -22,11 +22,12 @@ type File struct {
 	meta meta
 }
 
-// Open reads the meta data of a database with size bytes. Errors: ErrNoDatabase, and those of from.
+// Open reads the meta data of a database that is size bytes long. It returns ErrNoDatabase, a read error, or an
+// error for a truncated file.
 func Open(from io.ReaderAt, size int64) (*File, error) {
 	f := &File{from: from}
 	found := false
-	// The second page begins where the first one ends, so each size is tried.
+	// The offset of the second meta page is the unknown page size, so each size is tried.
 	for at := int64(0); at <= maxPageSize; at = max(2*at, 1024) {
 		b := make([]byte, pageHeaderBytes+metaBytes)
 		if n, err := from.ReadAt(b, at); n < len(b) {
@@ -87,7 +88,7 @@ func (f *File) ForEach(bucket string, fn func(key, value []byte) error) (found b
 	}
 	if root := order.Uint64(inside); root != 0 {
 		err = f.walk(root, each)
-	} else { // a small bucket is in the page of the buckets
+	} else { // a small bucket is stored inline, in its parent's leaf
 		err = leaf(inside[bucketBytes:], each)
 	}
 	if err != nil {
@@ -107,7 +108,7 @@ func (f *File) walk(page uint64, fn func(element) error) error {
 	return w.descend(page, 0)
 }
 
-// walk is a walk over a tree. Damaged branches may form a circle, so it counts its pages.
+// walk is a traversal of a tree. Damaged branches may form a cycle, so it counts the visited pages.
 type walk struct {
 	file  *File
 	fn    func(element) error

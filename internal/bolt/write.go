@@ -8,11 +8,11 @@ import (
 	"math"
 )
 
-// firstPage is the first page behind the meta data and the list of free pages.
+// firstPage is the first page after the meta data and the list of free pages.
 const firstPage = 3
 
-// Plan has the size of a file before it is written. Write needs it for the first
-// page, which has the number of the last page.
+// Plan has the root page and the number of pages of a file before it is written. Write needs both
+// for the meta pages, which come first.
 type Plan struct{ root, pages uint64 }
 
 // Bytes returns the size of the file.
@@ -91,7 +91,7 @@ func (b *Writer) Put(key, value []byte) error {
 	return b.err
 }
 
-// Planning reports whether this is the call of NewPlan, where PutSize does the same as Put.
+// Planning reports whether the Writer belongs to NewPlan. Only then may PutSize replace Put.
 func (b *Writer) Planning() bool { return b.w == nil }
 
 // PutSize is Put for a plan. It needs only the size of the value.
@@ -122,11 +122,11 @@ type tree struct {
 	last   []byte // the greatest key
 }
 
-// level is a page that is being filled. A plan keeps its first item alone.
+// level is a page that is being filled. While planning, only its first item is kept.
 type level struct {
 	items []item
 	count int
-	bytes int // that the page takes
+	bytes int // size of the page so far
 	pages int // written before at this level
 	data  []byte
 }
@@ -163,7 +163,7 @@ func (b *Writer) addAt(t *tree, depth int, i item) {
 	size := elementBytes + len(i.key) + i.size
 	least := 1
 	if depth > 0 {
-		least = 2 // with one, a tree of long keys would never come to its root
+		least = 2 // with one item per branch, a tree of long keys would gain levels forever
 	}
 	if l.count >= least && l.bytes+size > pageSize {
 		b.flush(t, depth)
@@ -175,10 +175,10 @@ func (b *Writer) addAt(t *tree, depth int, i item) {
 	l.bytes += size
 }
 
-// keep copies an item into the page. The memory of the page before is used again.
+// keep copies an item into the page. It reuses the buffer of the previous page.
 func (l *level) keep(i item) {
 	if free := cap(l.data) - len(l.data); free < len(i.key)+len(i.value) {
-		l.data = make([]byte, 0, max(pageSize, len(i.key)+len(i.value))) // the items keep the old one
+		l.data = make([]byte, 0, max(pageSize, len(i.key)+len(i.value))) // earlier items keep the old buffer
 	}
 	l.data = append(l.data, i.key...)
 	i.key = l.data[len(l.data)-len(i.key):]
@@ -228,7 +228,7 @@ func (b *Writer) write(items []item, size int, branch bool) {
 		flags = branchPage
 	}
 	page := appendPageHeader(b.page[:0], b.next, flags, uint16(len(items)), uint32(pages-1))
-	offset := len(items) * elementBytes // of the data, from the element on
+	offset := len(items) * elementBytes // from an element to its key
 	for _, i := range items {
 		if branch {
 			page = order.AppendUint32(page, uint32(offset))

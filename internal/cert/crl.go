@@ -18,21 +18,22 @@ type revocations struct {
 	lists []revoked
 }
 
-// revoked is the used part of a CRL. Its issuer is identified by name, as in certificates.
+// revoked has the needed fields of a CRL. Its issuer is identified by name, as in
+// certificates.
 type revoked struct {
 	issuer  []byte // the encoded name
 	name    string // the name as text
 	next    time.Time
 	serials map[string]bool
-	// proof has the signature of a list whose issuer is not in the CA file. It is checked
+	// proof has the signature of the list if its issuer is not in the CA file. It is checked
 	// during the handshake. It is nil if the signature was already checked.
 	proof *x509.RevocationList
 }
 
 const crlBlock = "X509 CRL"
 
-// parseRevocations parses CRLs, in PEM or as a single one in DER. A list with the name of one
-// of the authorities must have its signature.
+// parseRevocations parses CRLs, in PEM or as a single one in DER. A list that names one of
+// the authorities as its issuer must be signed by that authority.
 func parseRevocations(content []byte, authorities []*x509.Certificate) (*revocations, error) {
 	r := &revocations{sum: sha256.Sum256(content)}
 	ders := [][]byte{content}
@@ -105,8 +106,8 @@ func (r *revoked) forged() error { return fmt.Errorf("the CRL of %q is not signe
 
 func serial(n *big.Int) string { return n.Text(62) }
 
-// signedBy does not require the key usage cRLSign, which many private CAs lack. The owner of
-// the CA's key could do worse than sign a CRL.
+// signedBy reports whether a CA has signed a list. It does not require the key usage cRLSign,
+// which many private CAs lack. The owner of the CA's key could do worse than sign a CRL.
 func signedBy(list *x509.RevocationList, by *x509.Certificate) bool {
 	return by.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
 }
@@ -118,10 +119,10 @@ func (r *revocations) check(chain []*x509.Certificate) error {
 	}
 	for i, c := range chain {
 		issuer := chain[min(i+1, len(chain)-1)]
-		// The issuer of a trust anchor that is not a root is unknown. So no list can be proven
-		// to belong to that CA, and none is required. If a list names the anchor, it counts.
+		// If the trust anchor is not a root, its issuer's certificate is unknown, and that issuer's
+		// lists cannot be verified. They are used unverified, and can revoke the anchor.
 		unknown := i == len(chain)-1 && !bytes.Equal(c.RawIssuer, c.RawSubject)
-		var forged error // the reason why no list with this name belongs to the issuer's key
+		var forged error // set if a list has the issuer's name but not its signature
 		proven := false
 		for _, l := range r.lists {
 			if !bytes.Equal(l.issuer, c.RawIssuer) {
@@ -150,7 +151,7 @@ func (r *revocations) same(o *revocations) bool {
 	return r.sum == o.sum
 }
 
-// due returns when the first of the lists should have been replaced; zero for never.
+// due returns the earliest NextUpdate of the lists, or the zero time if none has one.
 func (r *revocations) due() (first time.Time) {
 	if r == nil {
 		return first

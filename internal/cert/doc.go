@@ -5,7 +5,7 @@
 // # Types
 //
 //   - Files: the paths, and the names of their settings.
-//   - Names: the accepted certificates among the signed ones.
+//   - Names: the names that a validly signed certificate must have.
 //   - SelfSigned: a certificate and key that are generated if none are configured.
 //   - Server, Client: the two sides of a connection. Both use Files.
 //

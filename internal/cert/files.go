@@ -17,8 +17,8 @@ type Files struct {
 	Cert, Key string
 	// CA has the certificates that must have signed the peer's.
 	CA string
-	// CRL has revoked certificates, in PEM or DER. The authorities in CA must have signed their
-	// own lists.
+	// CRL has revoked certificates, in PEM or DER. A list that names an authority in CA as its
+	// issuer must be signed by it.
 	CRL string
 	// CertName, KeyName, CAName and CRLName are the names of the settings, for errors. Empty
 	// means --cert-file, --key-file, --trusted-ca-file and --client-crl-file.

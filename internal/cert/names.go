@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// Names restricts the accepted certificates among the signed ones. The zero value accepts all.
+// Names restricts by name which validly signed certificates are accepted. The zero value
+// accepts all.
 type Names struct {
 	// CommonNames has the allowed common names (CN).
 	CommonNames []string

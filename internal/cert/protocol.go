@@ -59,8 +59,8 @@ func (p *Protocol) Validate() error {
 	return err
 }
 
-// suites returns the IDs of cipher suites. Those of TLS 1.3 cannot be selected. Insecure ones
-// can, by name only.
+// suites returns the IDs of cipher suites. Those of TLS 1.3 are accepted, but have no effect.
+// Insecure suites are accepted, too.
 func suites(names []string) ([]uint16, error) {
 	known := map[string]uint16{}
 	for _, s := range append(tls.CipherSuites(), tls.InsecureCipherSuites()...) {
@@ -77,7 +77,7 @@ func suites(names []string) ([]uint16, error) {
 	return ids, nil
 }
 
-// apply sets valid limits in c.
+// apply sets the limits in c. p must have passed Validate.
 func (p *Protocol) apply(c *tls.Config) {
 	c.MinVersion, c.MaxVersion = uint16(p.MinVersion), uint16(p.MaxVersion)
 	if c.MinVersion == 0 {

@@ -82,8 +82,8 @@ func NewServer(o ServerOptions) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{options: o, files: files, logger: files.logger}
-	// Each handshake calls configFor for the present configuration. The keys of all sessions
-	// are those of s.config.
+	// Each handshake calls configFor for the present configuration. All session tickets are
+	// encrypted with the keys of s.config.
 	s.config = s.make(files.mu.good, files.mu.generation).config
 	s.config.GetConfigForClient = s.configFor
 	return s, nil
@@ -118,8 +118,8 @@ func (s *Server) make(m *material, generation int) *inForce {
 		c.ClientAuth = tls.RequireAndVerifyClientCert
 		c.ClientCAs = m.pool
 	}
-	// A resumed session keeps the result of the checks at its beginning. So it is valid only as
-	// long as the files of those checks.
+	// A resumed session relies on the checks of its first handshake. So its ticket is marked with
+	// the generation of the files, and is valid only for that generation.
 	mark := binary.BigEndian.AppendUint64([]byte("etcd.alt/files/"), uint64(generation))
 	c.WrapSession = func(state tls.ConnectionState, session *tls.SessionState) ([]byte, error) {
 		if !marked(session, mark) {

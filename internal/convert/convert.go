@@ -24,18 +24,18 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// Options say what to convert.
+// Options has the settings of a conversion.
 type Options struct {
 	FS vfs.FS
 	// Path is the data directory, Log the value of --wal-dir.
 	Path, Log string
-	// Lock locks the database against a running member of upstream's. nil does not.
+	// Lock locks the database against a running member of upstream's etcd. If it is nil, no lock is taken.
 	Lock   func(path string) (io.Closer, error)
 	Logger *zap.Logger
 }
 
-// The names in the data directory. The new data is made in the first, which gets the second name
-// when it is complete. The old data goes from the third to the fourth.
+// The names in the data directory. The new data is written to makingDir, which is renamed to completeDir when it is
+// complete. The old data moves from memberDir to upstreamDir.
 const (
 	makingDir    = "converting"
 	completeDir  = "converted"
@@ -50,7 +50,7 @@ const (
 // FromUpstream converts the data that a member of upstream's etcd 3.4 or later has left in a data
 // directory. The member keeps its ID, its cluster, and all entries of its log. The old files stay
 // in the directory, under a name that is logged. Where there is no such data, nothing happens. A
-// conversion that was cut short is repeated, or ended.
+// conversion that was interrupted is repeated or completed.
 func FromUpstream(o Options) error {
 	c := newConversion(o)
 	if err := c.resume(); err != nil {
@@ -74,8 +74,8 @@ func newConversion(o Options) *conversion {
 	return &conversion{o}
 }
 
-// resume ends a conversion if the old data was moved. If it was not, the new data is not used: the program that the old
-// data belongs to may have gone on with it.
+// resume completes a conversion if the old data was already moved aside. Otherwise the new data is not used, because a
+// member may have changed the old data since.
 func (c *conversion) resume() error {
 	complete := c.path(completeDir, memberDir)
 	ready, err := c.exists(complete)
@@ -188,7 +188,7 @@ func (c *conversion) convert() (err error) {
 	c.Logger.Info("converting the data of upstream's etcd", zap.String("data-dir", c.Path), zap.Int64("database-bytes", file.Bytes()), zap.Int("log-entries", len(log.Entries)))
 	fill := func(to *store.Store) (store.Applied, error) {
 		a, err := file.Convert(to)
-		if a.Term == 0 { // before 3.5 the database did not have it
+		if a.Term == 0 { // before 3.5 the database did not store the term
 			a.Term = log.Term
 		}
 		return a, err
@@ -222,8 +222,8 @@ func (c *conversion) read() (*backup.File, *upstream.Log, error) {
 	return file, log, nil
 }
 
-// readLog reads the log behind a database. If the member has ended before it took a database that
-// the leader has sent, that one replaces file.
+// readLog reads the log entries that follow a database. If the member stopped before it installed a database received
+// from the leader, that database replaces *file.
 func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 	dir := c.path(memberDir, "wal")
 	index, err := (*file).Index()

@@ -53,7 +53,7 @@ func ToUpstream(o Options, target string) error {
 		return errors.Join(err, c.FS.RemoveAll(c.path(makingDir)))
 	}
 	c.Logger.Info("converted the data for upstream's etcd", zap.Duration("took", time.Since(began)))
-	lock, err := c.FS.Lock(c.path(lockFile)) // again: a member that starts now must not delete the new data
+	lock, err := c.FS.Lock(c.path(lockFile)) // locked again: a member that starts now must not delete the new data
 	if err != nil {
 		return fmt.Errorf("--data-dir %s is %w: lock %s: %w", c.Path, datadir.ErrInUse, c.path(lockFile), err)
 	}
@@ -74,8 +74,8 @@ func (c *conversion) removeReserve() error {
 	return nil
 }
 
-// writeUpstream writes what upstream's etcd has in its directory member: a database, a snapshot with the
-// members, and a log behind both.
+// writeUpstream writes upstream's directory "member": a database, a snapshot with the members, and a log with the later
+// entries.
 func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	snap, log := c.path(makingDir, memberDir, "snap"), c.path(makingDir, memberDir, "wal")
 	if err := errors.Join(c.FS.RemoveAll(c.path(makingDir)), c.FS.RemoveAll(c.path(completeDir))); err != nil {
@@ -102,7 +102,8 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	if len(entries) > 0 && target != version.Storage {
 		return fmt.Errorf("the member was killed, and the end of its log may need version %s: start it once more, and stop it with SIGTERM", version.Storage)
 	}
-	// After a power cut, the log may know of fewer committed entries than the store has. Upstream ignores a snapshot above them.
+	// After a power cut, the log's commit index may be below the applied index. Upstream ignores a snapshot above the commit
+	// index.
 	r.HardState.Commit = proto.Uint64(max(r.HardState.GetCommit(), d.Applied.Index))
 	if err := upstream.WriteLog(c.FS, log, &upstream.Log{ClusterID: d.Identity.ClusterID, MemberID: d.Identity.MemberID, Entries: entries, HardState: r.HardState}, at); err != nil {
 		return err

@@ -6,7 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// disk has the durations of disk operations. Each is observed once for a batch of requests.
+// disk has the metrics of disk operations. Writes, syncs and commits are observed once for a
+// batch of requests.
 type disk struct {
 	fsync, write, commit prometheus.Histogram
 	save                 prometheus.Histogram // of a received snapshot
@@ -38,7 +39,7 @@ func (d *disk) all() []prometheus.Collector {
 // AroundSync runs a sync of the log and counts its time.
 func (r *Registry) AroundSync(sync func() error) error { return timed(r.disk.fsync, sync) }
 
-// AroundWrite runs a write of so many bytes to the log and counts it.
+// AroundWrite runs a write to the log, and counts its time and its bytes.
 func (r *Registry) AroundWrite(bytes int, write func() error) error {
 	err := timed(r.disk.write, write)
 	if err == nil {

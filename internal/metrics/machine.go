@@ -28,9 +28,9 @@ type Machine struct {
 	sweeping time.Time // when the sweep of the oldest compaction began; zero if none is running
 }
 
-// Machine returns m with counters of r. It may be called for one member only. If a batch of
-// entries takes longer than limit, it counts as slow, and slow is called with the number of
-// entries and the index of the last one.
+// Machine wraps m so that its work is counted in r. It may be called for one member only. If
+// a batch of entries takes longer than limit, it counts as slow, and slow is called with the
+// number of entries and the index of the last one.
 func (r *Registry) Machine(m *state.State, limit time.Duration, slow func(took time.Duration, entries int, index uint64)) *Machine {
 	counted := &Machine{State: m, r: r, limit: limit, slow: slow}
 	counted.answered = counted.answer
@@ -111,7 +111,7 @@ func newApplied() *applied {
 	return a
 }
 
-// add adds the counters of a batch that took this time.
+// add adds the counters of a batch. Each entry counts with an equal share of took.
 func (a *applied) add(t machine.Tally, took time.Duration, entries int) {
 	each := took / time.Duration(entries)
 	for k := range t.Done {
@@ -177,7 +177,7 @@ func set(to chan<- prometheus.Metric, d *prometheus.Desc, value float64) {
 	to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value)
 }
 
-// durations sends a histogram in a unit.
+// durations sends a histogram with its bounds and sum expressed in unit.
 func durations(to chan<- prometheus.Metric, d *prometheus.Desc, c histogram.Counts, unit time.Duration, labels ...string) {
 	buckets := make(map[float64]uint64, len(c.Bounds))
 	for i, bound := range c.Bounds {

@@ -2,8 +2,8 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// unused returns families of upstream without a counterpart here. They stay at zero, so
-// that dashboards and alerts that read them find them.
+// unused returns upstream's families that have no counterpart here. They are exported as
+// zero, so that dashboards and alerts still find them.
 func unused() []prometheus.Collector {
 	return []prometheus.Collector{
 		counterAtZero("etcd_server_heartbeat_send_failures_total", "Heartbeats that a leader sent late; it hands over before that matters."),

@@ -7,5 +7,5 @@ import (
 	"os"
 )
 
-// Lock opens the database of a member. The system has no lock that upstream's etcd would hold.
+// Lock only opens the database of a member. It takes no lock on this system.
 func Lock(path string) (io.Closer, error) { return os.Open(path) }

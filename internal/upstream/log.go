@@ -95,7 +95,7 @@ type reader struct {
 	snapshots []uint64
 }
 
-// errTorn ends the last file where its last write was cut.
+// errTorn marks a partly written record. In the last file it means the end of the log.
 var errTorn = errors.New("the record is incomplete")
 
 func (r *reader) file(fs vfs.FS, path string, last bool) error {
@@ -126,7 +126,7 @@ func (r *reader) file(fs vfs.FS, path string, last bool) error {
 const frameBytes = 8
 
 // record reads the record at an offset. left is the number of bytes up to the end of the file. It returns the size of the
-// record, and io.EOF behind the last one.
+// record, or io.EOF after the last one.
 func (r *reader) record(in io.Reader, at, left int64) (int64, error) {
 	var frame [frameBytes]byte
 	if left < frameBytes {
@@ -174,7 +174,7 @@ func torn(b []byte, at int64) bool {
 	return false
 }
 
-// take parses the content of a record: its type, the sum over all data so far, and its data.
+// take parses the content of a record: its type, the running checksum, and its data.
 func (r *reader) take(b []byte) error {
 	var kind, sum uint64
 	var data []byte
@@ -258,7 +258,7 @@ func (r *reader) entry(e *raftpb.Entry) error {
 	return nil
 }
 
-// numbers returns the first fields of a message that are numbers.
+// numbers returns the varint fields 1 and 2 of a message, indexed by field number.
 func numbers(b []byte) (fields [3]uint64, err error) {
 	for len(b) > 0 {
 		field, typ, n := protowire.ConsumeTag(b)

@@ -57,8 +57,8 @@ func Members(v *member.View) ([]byte, error) {
 	})
 }
 
-// eventHistory is the capacity of the list of events in the members of upstream. The receiver
-// writes into the list of the snapshot.
+// eventHistory is the capacity of upstream's event queue. The snapshot must have all slots,
+// because the receiver writes into the queue that it decodes.
 const eventHistory = 1000
 
 type node struct {
@@ -69,7 +69,7 @@ type node struct {
 	Children                    map[string]*node // nil for a value
 }
 
-// never is the time at which no node expires.
+// never is the ExpireTime of a node that does not expire.
 const never = "0001-01-01T00:00:00Z"
 
 func dir(path string, children map[string]*node) *node {

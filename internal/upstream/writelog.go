@@ -14,13 +14,14 @@ import (
 	"etcd.alt/internal/member"
 )
 
-// WriteLog makes a log of upstream's in an empty directory. The log begins behind a snapshot, and has
-// the entries of l and its HardState. If at has no ConfState, the log has none either.
+// WriteLog writes a log in upstream's format into an empty directory. The log begins after the
+// snapshot at, and has the entries of l and its HardState. If at has no ConfState, the log has none
+// either.
 func WriteLog(fs vfs.FS, dir string, l *Log, at *raftpb.SnapshotMetadata) error {
 	w := writer{}
 	w.record(sumRecord, nil)
 	w.record(metadataRecord, appendNumbers(nil, l.MemberID, l.ClusterID))
-	w.record(snapshotRecord, appendNumbers(nil, 0, 0)) // each log begins so
+	w.record(snapshotRecord, appendNumbers(nil, 0, 0)) // every log begins with an empty snapshot record
 	if at.GetIndex() > 0 {
 		snapshot := appendNumbers(nil, at.GetIndex(), at.GetTerm())
 		if at.ConfState != nil {

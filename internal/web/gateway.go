@@ -26,8 +26,8 @@ import (
 )
 
 const (
-	// bodySlack is how much larger a request may be in JSON than as a message. Base64 adds a
-	// third; names and white space need the rest.
+	// bodySlack is the factor by which a request may be larger in JSON than as a message. Base64
+	// adds a third; names and white space need the rest.
 	bodySlack = 2
 	// maxReply limits a reply, which is in memory as a message and as JSON. allReplies limits
 	// the replies in memory at the same time; the others wait.
@@ -187,7 +187,7 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 }
 
 // stream sends a line for each reply, and one for a final error. begin is called before the
-// header is written. bad returns another reason for the end of the call.
+// header is written. If bad returns an error, it replaces the error of the call.
 func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin func(), bad func() error) {
 	begun := false
 	for {
@@ -305,8 +305,8 @@ func (r *replies) next(ctx context.Context) ([]byte, error) {
 	return toJSON(r.method, m)
 }
 
-// smallReply is the size up to which replies do not count, so that they need not wait behind
-// large unread ones.
+// smallReply is the size up to which replies do not count against allReplies, so that they need
+// not wait behind large unread ones.
 const smallReply = 64 << 10
 
 // admit blocks until there is memory for a reply.

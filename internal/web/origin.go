@@ -12,9 +12,9 @@ import (
 // anybody is the element of a list that matches everything.
 const anybody = "*"
 
-// crossOrigin refuses requests of pages from origins that are neither listed nor the member's
-// own. It answers browsers that ask whether a page may send a request. Browsers do not ask
-// before a plain POST or the handshake of a WebSocket.
+// crossOrigin refuses requests from origins that are neither listed nor the member's own, and
+// answers CORS preflight requests. It checks every request, because browsers send no
+// preflight before a plain POST or the handshake of a WebSocket.
 func crossOrigin(origins []string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		origin := r.Header.Get("Origin")

@@ -7,7 +7,7 @@ import (
 	"etcd.alt/internal/methods"
 )
 
-// methodsByRoute returns the methods by path.
+// methodsByRoute returns the methods by their HTTP paths in the gateway.
 func methodsByRoute() map[string]*wire.Method {
 	byPath := map[string]*wire.Method{}
 	for _, m := range wire.Methods() {

@@ -53,9 +53,8 @@ type Options struct {
 	Metrics http.Handler
 	// Counts, if set, counts the health checks.
 	Counts Counts
-	// Gateway serves the RPCs as JSON under /v3/ on client ports, and their description at
-	// /openapi.json. The handler then works only as the Web of an rpc.Server. It calls the server's
-	// methods.
+	// Gateway serves the RPCs as JSON under /v3/ on client ports, and their description at /openapi.json. The
+	// handler then works only as rpc.Options.Web, because it calls the methods of that server.
 	Gateway bool
 	// Origins has the origins of pages that may send requests to client ports, in addition to
 	// the member's own; "*" means any.
@@ -97,8 +96,8 @@ func Client(m Member, o Options) http.Handler {
 	return crossOrigin(o.Origins, knownHost(o.Hosts, mux))
 }
 
-// Gateway returns the RPCs as JSON under /v3/. It is for the Web of an rpc.Server and calls its methods. It
-// refuses the pages of other origins.
+// Gateway returns a handler that serves the RPCs as JSON under /v3/. It works only as rpc.Options.Web, and
+// calls the methods of that server. It refuses cross-origin requests.
 func Gateway(maxRequest int) http.Handler { return crossOrigin(nil, newGateway(maxRequest)) }
 
 // Metrics returns the handler for metrics ports.
