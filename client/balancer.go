@@ -27,7 +27,7 @@ func withHealth(a resolver.Address, h *health) resolver.Address {
 // routeKey is the key of a call's route in its context.
 type routeKey struct{}
 
-// route has the endpoint that a call requires, and the endpoint that it was sent to.
+// route has the endpoint that a call is pinned to, and the endpoint that the picker chose.
 type route struct {
 	only  *health // nil for any
 	taken atomic.Pointer[health]
@@ -74,8 +74,8 @@ func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	return balancer.PickResult{SubConn: one.conn}, nil
 }
 
-// choose returns the next connection to a healthy endpoint, or the first one if all are doubtful.
-// If the route requires an endpoint that is not connected, the choice is empty.
+// choose returns the next connection to a healthy endpoint, or to a doubtful one if none is healthy.
+// If the route is pinned to an endpoint that is not connected, it returns the zero choice.
 func (p *picker) choose(r *route) (second choice) {
 	first := p.turn.Add(1)
 	for i := range uint32(len(p.all)) {

@@ -17,19 +17,18 @@ import (
 	"etcd.alt/api/version"
 )
 
-// The time between two attempts of one call doubles from the first to the last
-// of these.
+// The backoff between two attempts of a call doubles from firstPause up to lastPause.
 const (
 	firstPause = 25 * time.Millisecond
 	lastPause  = time.Second
-	// electionPause bounds it while there is no leader, which ends soon.
+	// electionPause caps the backoff while there is no leader, because elections are short.
 	electionPause = 100 * time.Millisecond
 )
 
 // method is one RPC.
 type method struct {
 	path  string
-	reads bool // the call may be repeated: a second one changes nothing more
+	reads bool // the call is idempotent, so it may be retried
 	local bool // the member answers without a leader
 }
 
@@ -41,7 +40,7 @@ var (
 	methodDeleteRange       = method{"/etcdserverpb.KV/DeleteRange", false, false}
 	methodTxn               = method{"/etcdserverpb.KV/Txn", false, false}
 	methodReadTxn           = method{"/etcdserverpb.KV/Txn", true, false}
-	methodGuardedTxn        = method{"/etcdserverpb.KV/Txn", true, false} // a transaction that may be made twice
+	methodGuardedTxn        = method{"/etcdserverpb.KV/Txn", true, false} // an idempotent transaction
 	methodCompact           = method{"/etcdserverpb.KV/Compact", false, false}
 	methodMemberList        = method{"/etcdserverpb.Cluster/MemberList", true, false}
 	methodMemberAdd         = method{"/etcdserverpb.Cluster/MemberAdd", false, false}
@@ -92,7 +91,7 @@ func WithRequireLeader(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, requireLeader, "true")
 }
 
-// outgoing is the context of one attempt.
+// outgoing adds the API version and the token, if any, to the outgoing metadata of ctx.
 func outgoing(ctx context.Context, token string) context.Context {
 	if token == "" {
 		return metadata.AppendToOutgoingContext(ctx, "client-api-version", version.API)
@@ -100,7 +99,7 @@ func outgoing(ctx context.Context, token string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "client-api-version", version.API, "token", token)
 }
 
-// message is a pointer to an R that is a message.
+// message constrains a type parameter to *R, which must implement proto.Message.
 type message[R any] interface {
 	*R
 	proto.Message
@@ -175,7 +174,7 @@ func (c *Client) invoke(ctx context.Context, conn *grpc.ClientConn, token string
 // error, or ctx ends. The package documentation has the rules for retries.
 func (c *Client) repeat(ctx context.Context, m method, attempt func(token string) error) error {
 	pause, logins := firstPause, 0
-	reason := "" // why the attempt before came to nothing
+	reason := "" // the error text of the previous attempt
 	for {
 		token, began := c.auth.current(), time.Now()
 		err := attempt(token)
@@ -193,7 +192,7 @@ func (c *Client) repeat(ctx context.Context, m method, attempt func(token string
 			continue
 		case reason != "" && ctx.Err() != nil && errors.Is(err, ctx.Err()):
 			return &ended{ctx.Err(), reason}
-		case m.reads && ctx.Err() != nil && status.Code(err) == codes.Unavailable: // it would be repeated
+		case m.reads && ctx.Err() != nil && status.Code(err) == codes.Unavailable: // ctx ended before the retry
 			return &ended{ctx.Err(), err.Error()}
 		case !c.mayRepeat(ctx, m, err):
 			return err

@@ -25,7 +25,7 @@ var ErrClosed = errors.New("client: closed")
 // reconnect is how long a Client waits between attempts to reach an endpoint.
 var reconnect = backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 3 * time.Second}
 
-// spread selects the policy for new connections.
+// spread is the gRPC service config that selects the client's load balancing policy.
 const spread = `{"loadBalancingConfig":[{"` + policy + `":{}}]}`
 
 // Client is a client of a cluster. New creates it, and Close ends its goroutines.
@@ -36,7 +36,8 @@ type Client struct {
 	leases *leasing // nil unless keys are cached under leases
 }
 
-// shared has the fields that a client shares with those of Namespace and Ordered.
+// shared has the fields that a client shares with the clients derived from it by Namespace, Ordered
+// and Leasing.
 type shared struct {
 	config  Config
 	members *directory
@@ -44,7 +45,7 @@ type shared struct {
 	auth    *login // nil if there is neither user nor token
 	logger  *zap.Logger
 	closing sync.Once
-	closed  chan struct{} // by Close
+	closed  chan struct{} // closed by Close
 	tasks   recipe.Tasks  // goroutines of watches, of keeper and of sessions
 	watches watches
 	keeper  keeper
@@ -79,7 +80,7 @@ func New(ctx context.Context, config Config) (*Client, error) {
 	return c, nil
 }
 
-// connect makes a connection to each endpoint of a directory. The caller closes it.
+// connect returns a gRPC connection that balances over the endpoints of d. The caller closes it.
 func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 	options := []grpc.DialOption{
 		grpc.WithResolvers(d),

@@ -15,8 +15,8 @@ import (
 // scheme is the scheme of the names that a directory resolves.
 const scheme = "etcd"
 
-// directory has the endpoints of one gRPC connection. It is a resolver.Builder, and the
-// resolver.Resolver that this builds: it resolves every name to all endpoints.
+// directory has the endpoints of one gRPC connection. It implements both resolver.Builder and
+// resolver.Resolver, and resolves every name to all endpoints.
 type directory struct {
 	mu     sync.Mutex
 	all    []endpoint
@@ -89,7 +89,7 @@ func (d *directory) has(h *health) bool {
 	return false
 }
 
-// anyWell reports whether there is an endpoint without doubt.
+// anyWell reports whether at least one endpoint is not marked doubtful.
 func (d *directory) anyWell() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -132,8 +132,8 @@ func (d *directory) replace(all []endpoint) error {
 // replaced them.
 func (c *Client) Endpoints() []string { return c.members.texts() }
 
-// SetEndpoints replaces the endpoints. They must use TLS if those of the Config do, and only then. Calls on
-// connections to other endpoints run to their end.
+// SetEndpoints replaces the endpoints. They must use TLS if and only if those of the Config do. Calls in
+// flight on removed endpoints run to completion.
 func (c *Client) SetEndpoints(endpoints ...string) error {
 	if len(endpoints) == 0 {
 		return errors.New("client: SetEndpoints without an endpoint")

@@ -20,16 +20,16 @@
 //
 // # Endpoints
 //
-// The client keeps one connection to each endpoint, restores lost connections, and spreads its calls
-// over them. If a call is not answered for half a second, or for a third of its time, the client checks the
-// member, and again each time that the wait has doubled. If the member does not answer the check, or has no
-// leader, calls go to other members until it is well again. A read
-// that waits is repeated there. A write that waits is not, since it may have been made. After two seconds the
-// watches move, too. None of this applies to a client with one endpoint.
+// The client keeps one connection to each endpoint, restores lost connections, and spreads its calls over them. If
+// a call is unanswered for half a second, or for a third of its timeout, the client checks the member's health. It
+// checks again each time that the wait has doubled. If the member does not answer the check, or has no leader,
+// calls go to other members until it recovers. A pending read is retried at another member. A pending write is
+// not, since it may have been applied. After two seconds the watches move, too. A client with one endpoint makes
+// no health checks.
 //
 // # Errors
 //
-// The errors of a member are rows of the table in package errs:
+// The errors that members return are defined in package errs:
 //
 //	if errors.Is(err, errs.Compacted) { ... }
 //

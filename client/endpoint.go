@@ -13,7 +13,7 @@ type endpoint struct {
 	text    string // as in the Config
 	network string // "tcp" or "unix"
 	address string // host:port, or the path of a socket
-	// authority is the name of the server in calls. TLS verifies its host.
+	// authority is the :authority header of calls. TLS verifies the certificate against its host.
 	authority string
 	secure    bool
 }
@@ -70,7 +70,7 @@ func parseEndpoints(texts []string, config *tls.Config) ([]endpoint, error) {
 	return all, nil
 }
 
-// dial connects to an address as a directory writes it. No proxy is asked.
+// dial connects to host:port or unix:PATH. It ignores proxy settings.
 func dial(ctx context.Context, address string) (net.Conn, error) {
 	network := "tcp"
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {

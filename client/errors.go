@@ -9,8 +9,8 @@ import (
 	"etcd.alt/api/errs"
 )
 
-// answered is an error of package errs that a member has returned. errors.Is finds
-// the one of package errs, and status.Convert finds its code and text.
+// answered wraps an errs.Error that a member has returned. errors.Is matches the wrapped error, and
+// status.Convert returns its code and text.
 type answered struct{ row *errs.Error }
 
 func (a *answered) Error() string              { return a.row.Error() }

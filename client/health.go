@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// patience is how long a call may be unanswered before its member is checked. A third of the
-	// call's remaining time is enough, but at least leastPatience passes.
+	// patience is how long a call may be unanswered before its member is checked. If a third of the call's timeout is
+	// shorter, that is used instead, but never less than leastPatience.
 	patience = 500 * time.Millisecond
 	// checkTimeout is how long a member may take to answer a check.
 	checkTimeout = 500 * time.Millisecond
@@ -28,7 +28,7 @@ const (
 // errSilentMember is the error of an attempt whose member fails a check. Reads are repeated then.
 var errSilentMember = status.Error(codes.Unavailable, "client: the member does not answer, or has no leader")
 
-// health is what a client knows of one endpoint.
+// health is the client's record of the health of one endpoint.
 type health struct {
 	endpoint string
 	// doubtful is set while the member does not answer or has no leader. Calls prefer others.
@@ -72,12 +72,12 @@ type attempt struct {
 	cancel context.CancelFunc
 	route  route
 	timer  *time.Timer   // nil with one endpoint
-	waited time.Duration // for the answer, when the next check begins
+	waited time.Duration // how long the call will have waited when the next check begins
 	state  atomic.Int32  // attemptPending at first
 }
 
-// The states of an attempt. The first change counts: an answer that comes in parts is not ended by a check that began
-// before its first part.
+// The states of an attempt. Only the first transition takes effect, so a check that is still running cannot cancel a
+// stream after its first message has arrived.
 const (
 	attemptPending int32 = iota
 	attemptAnswered
@@ -101,9 +101,9 @@ func (c *Client) try(ctx context.Context, m method) *attempt {
 	return a
 }
 
-// check asks the member of an unanswered call whether it is well. If it is not, a read is ended, so that
-// it can be repeated at another member. If it is, check runs again when the call has waited twice as long: a member that is cut
-// off from the others has a leader for an election timeout.
+// check probes the member of an unanswered call. If the member is unhealthy, check cancels a read, so that it can be
+// retried at another member. Otherwise check runs again when the call has waited twice as long, because a partitioned
+// member still reports a leader for an election timeout.
 func (a *attempt) check() {
 	h := a.route.taken.Load()
 	well := h == nil || a.c.isWell(a.ctx, h, !a.m.local)
@@ -121,7 +121,8 @@ func (a *attempt) check() {
 	}
 }
 
-// end returns the error of the attempt. The caller must cancel it when its context is not needed any more.
+// end stops the checks and returns err, or errSilentMember if a check has ended the attempt. The caller must still call
+// a.cancel.
 func (a *attempt) end(err error) error {
 	if a.timer == nil {
 		return err
@@ -138,7 +139,7 @@ func (a *attempt) end(err error) error {
 	return err
 }
 
-// methodHealth needs no user.
+// methodHealth is gRPC's health check. It needs no authentication.
 const methodHealth = "/grpc.health.v1.Health/Check"
 
 // isWell reports whether a member answers, and has a leader if leader is set.
@@ -155,7 +156,7 @@ func (c *Client) isWell(ctx context.Context, h *health, leader bool) bool {
 	case errors.Is(err, errs.NotSupportedForLearner):
 		return true
 	}
-	return status.Code(err) != codes.Unavailable // other errors are answers, too
+	return status.Code(err) != codes.Unavailable // any other error shows that the member responds
 }
 
 // doubt makes calls avoid a member until it passes a check.

@@ -22,10 +22,9 @@ const (
 	// firstTTL is the assumed TTL of a lease before the first answer, unless
 	// WithGranted has the real one.
 	firstTTL = 5 * time.Second
-	// keepAliveBuffer is the number of answers that wait in the channel of a caller.
+	// keepAliveBuffer is the capacity of the channel that KeepAlive returns.
 	keepAliveBuffer = 16
-	// longestLook and shortestLook limit the time between two looks at the leases. Each look
-	// examines all of them.
+	// longestLook and shortestLook bound the time between two scans of all leases.
 	longestLook  = 500 * time.Millisecond
 	shortestLook = 20 * time.Millisecond
 	// leastPatience is the shortest time after which another member is tried.
@@ -47,7 +46,7 @@ type keeper struct {
 		heard   time.Time     // when the last answer came
 		takes   time.Duration // an upper estimate of the time that an answer takes
 	}
-	look chan struct{} // there is something new to send
+	look chan struct{} // wakes routineKeep when a lease was added or removed
 	// asked has the member of the last answer, and those that were tried since. The next stream
 	// is opened at another one.
 	asked members
@@ -55,13 +54,13 @@ type keeper struct {
 
 // kept is a lease that is kept alive.
 type kept struct {
-	listeners map[chan *LeaseKeepAliveResponse]func() bool // with the stop functions of context.AfterFunc
-	next      time.Time                                    // of the next request
+	listeners map[chan *LeaseKeepAliveResponse]func() bool // each caller's channel, with the stop function of its context.AfterFunc
+	next      time.Time                                    // when the next request is due
 	asked     time.Time                                    // when the request was sent; zero after its answer
-	deadline  time.Time                                    // without an answer until then, the lease has expired
+	deadline  time.Time                                    // the lease counts as expired if it is not renewed by this time
 }
 
-// lifeOf converts a TTL in seconds.
+// lifeOf converts a TTL in seconds to a Duration, capped to avoid overflow.
 func lifeOf(seconds int64) time.Duration { return time.Duration(min(seconds, 1<<33)) * time.Second }
 
 // keep starts to keep a lease alive. Without an answer, the lease expires at deadline.
@@ -175,8 +174,8 @@ func (k *keeper) routineKeep(c *Client) {
 	}
 }
 
-// expel ends the keeping of leases that the user may not renew: one of them ends the stream for all. To find them, it
-// renews each lease on a stream of its own.
+// expel drops the leases that the user may not renew, because one such lease fails the shared stream. To find them,
+// it renews each lease on a stream of its own.
 func (k *keeper) expel(c *Client) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.config.DialTimeout)
 	defer cancel()
@@ -222,7 +221,7 @@ func (k *keeper) meanwhile(do func()) {
 	}
 }
 
-// over reports whether there is no lease left. The next one starts the goroutine again.
+// over reports whether no lease is left. If so, routineKeep must return; keep starts it again.
 func (k *keeper) over() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -305,7 +304,7 @@ func (s *keepStream) routineSend(ctx context.Context, token string, routines *sy
 	}
 }
 
-// routineReceive takes answers until there are no more.
+// routineReceive passes responses to the keeper until the stream ends.
 func (s *keepStream) routineReceive(ctx context.Context, stream grpc.ClientStream) {
 	for {
 		res, err := receive[LeaseKeepAliveResponse](ctx, stream)
@@ -320,8 +319,8 @@ func (s *keepStream) routineReceive(ctx context.Context, stream grpc.ClientStrea
 	}
 }
 
-// due returns the leases that need a request now, and the time until the next look. After a
-// request, a lease is not due again before its answer, because a stream loses no message.
+// due returns the leases that need a request now, and the time until the next scan. A lease with a pending request is
+// not due, because a stream loses no message.
 func (k *keeper) due(now time.Time) (ids []LeaseID, wait time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -365,7 +364,7 @@ func (k *keeper) answered(res *LeaseKeepAliveResponse, now time.Time) {
 		k.wake()
 		return
 	}
-	// The member has counted from some time between the request and the answer.
+	// The member restarted the TTL between the request and the answer, so counting from the request is safe.
 	ttl := lifeOf(res.TTL)
 	if since := one.asked; !since.IsZero() {
 		one.deadline = since.Add(ttl)
@@ -380,10 +379,9 @@ func (k *keeper) answered(res *LeaseKeepAliveResponse, now time.Time) {
 	}
 }
 
-// dropLate removes leases that have expired without an answer. It returns how many are left.
-// silent means that another member should be tried in time: a lease waits for an answer, and
-// the stream has had none for half of the lease's remaining time, and for longer than answers
-// usually take.
+// dropLate removes leases that have expired without an answer, and returns how many are left. silent means that
+// another member should be tried. It is set if a request is pending, and the stream has been silent for half of that
+// lease's remaining time and longer than answers usually take.
 func (k *keeper) dropLate(now time.Time) (left int, silent bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -397,7 +395,7 @@ func (k *keeper) dropLate(now time.Time) (left int, silent bool) {
 	return len(k.mu.kept), silent
 }
 
-// patientLocked returns until when the stream may be silent while a lease waits for an answer.
+// patientLocked returns the time at which the stream counts as silent, for a lease with a pending request.
 func (k *keeper) patientLocked(one *kept) time.Time {
 	since := one.asked
 	if k.mu.heard.After(since) {
@@ -412,7 +410,7 @@ func (k *keeper) patientLocked(one *kept) time.Time {
 func (c *Client) openKeepAlive(ctx context.Context, token string, asked *members) (grpc.ClientStream, error) {
 	ctx = outgoing(WithRequireLeader(ctx), token)
 	asked.startOver(c.members.count())
-	// gRPC chooses the connections in turn, but other calls may have their turns in between.
+	// The balancer is round-robin, but concurrent calls also advance it, so allow extra attempts.
 	for left := 2 * (c.members.count() - 1); ; left-- {
 		attempt, cancel := context.WithCancel(ctx)
 		stream, err := c.conn.NewStream(attempt, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, methodLeaseKeepAlive.path)
@@ -453,7 +451,7 @@ func (m *members) add(stream grpc.ClientStream) bool {
 	return true
 }
 
-// keep removes all but the member of a stream.
+// keep reduces the set to the member of stream.
 func (m *members) keep(stream grpc.ClientStream) {
 	m.startOver(0)
 	m.add(stream)

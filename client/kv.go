@@ -88,9 +88,8 @@ func (c *Client) Do(ctx context.Context, op Op) (OpResponse, error) {
 	return res, err
 }
 
-// Execute makes a call of the service KV with its messages: RangeRequest, PutRequest, DeleteRangeRequest or
-// TxnRequest of package etcdserverpb. It is for programs that pass on the requests of others. The response may
-// share memory with the request.
+// Execute sends a raw request of the KV service: a RangeRequest, PutRequest, DeleteRangeRequest or TxnRequest
+// of package etcdserverpb. It is for proxies. The response may share memory with the request.
 func (c *Client) Execute(ctx context.Context, request proto.Message) (proto.Message, error) {
 	switch r := request.(type) {
 	case *etcdserverpb.RangeRequest:
@@ -179,9 +178,8 @@ func (c *Client) GetStream(ctx context.Context, key string, options ...OpOption)
 	}
 }
 
-// openStream starts a call that the server answers in parts, and returns the
-// first part. Until that has come, it repeats the call like any read. If there
-// are no parts, the error is io.EOF.
+// openStream starts a server-streaming call and returns its first message. Until that has arrived, it retries
+// the call like any read. If the stream has no message, the error is io.EOF.
 func openStream[T any](ctx context.Context, c *Client, m method, req any) (grpc.ClientStream, *T, error) {
 	var stream grpc.ClientStream
 	var first *T
@@ -191,7 +189,7 @@ func openStream[T any](ctx context.Context, c *Client, m method, req any) (grpc.
 		stream, first, err = begin[T](ctx, a, token, req)
 		if err = a.end(err); err != nil {
 			a.cancel()
-		} // else it lasts as long as ctx
+		} // on success, the attempt's context lasts as long as ctx
 		return err
 	})
 	return stream, first, err
@@ -203,7 +201,7 @@ func begin[T any](ctx context.Context, a *attempt, token string, req any) (grpc.
 	if err != nil {
 		return nil, nil, translate(ctx, err)
 	}
-	if err := stream.SendMsg(req); err != nil && !errors.Is(err, io.EOF) { // the reason comes with the first part
+	if err := stream.SendMsg(req); err != nil && !errors.Is(err, io.EOF) { // after io.EOF, receive returns the stream's status
 		return nil, nil, translate(ctx, err)
 	}
 	if err := stream.CloseSend(); err != nil {

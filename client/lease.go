@@ -12,16 +12,16 @@ import (
 
 // Responses about leases.
 type (
-	// LeaseGrantResponse has the ID of the lease, for LeaseID, and its TTL in seconds.
+	// LeaseGrantResponse has the ID of the lease (convert it to LeaseID) and its TTL in seconds.
 	LeaseGrantResponse = etcdserverpb.LeaseGrantResponse
 	// LeaseRevokeResponse only has a Header.
 	LeaseRevokeResponse = etcdserverpb.LeaseRevokeResponse
-	// LeaseTimeToLiveResponse has the remaining seconds in TTL, and those of the whole TTL in GrantedTTL. Keys
-	// has the keys, if WithAttachedKeys was given.
+	// LeaseTimeToLiveResponse has the remaining seconds in TTL, and the granted seconds in GrantedTTL. Keys has the
+	// attached keys, if WithAttachedKeys was given.
 	LeaseTimeToLiveResponse = etcdserverpb.LeaseTimeToLiveResponse
 	// LeaseLeasesResponse has the IDs of the leases in Leases.
 	LeaseLeasesResponse = etcdserverpb.LeaseLeasesResponse
-	// LeaseKeepAliveResponse has the TTL of the lease in seconds, which begins anew.
+	// LeaseKeepAliveResponse has the renewed TTL of the lease in seconds.
 	LeaseKeepAliveResponse = etcdserverpb.LeaseKeepAliveResponse
 )
 
@@ -134,15 +134,15 @@ type KeepAliveOption func(*keepAliveOptions)
 
 type keepAliveOptions struct{ deadline time.Time }
 
-// WithGranted tells KeepAlive the TTL of the lease, and when Grant was called. Without it,
-// KeepAlive takes the lease for lost if there is no answer within five seconds.
+// WithGranted gives KeepAlive the time at which Grant was called, and the granted TTL. Without it, KeepAlive considers
+// the lease lost if the first answer takes more than five seconds.
 func WithGranted(asked time.Time, seconds int64) KeepAliveOption {
 	return func(o *keepAliveOptions) { o.deadline = asked.Add(lifeOf(seconds)) }
 }
 
-// KeepAlive renews a lease three times in each TTL, also if connections and members are lost. It
-// ends with ctx, with the lease, if no renewal was answered for the TTL, or if the user may not write
-// all keys of the lease. Then the channel is closed. The channel has the responses. Responses that are not read are dropped.
+// KeepAlive renews a lease three times in each TTL, even if connections and members are lost. The channel delivers the
+// responses; they are dropped while it is full. It is closed when ctx or the lease ends, when no renewal was answered
+// for the TTL, or when the user may not write all keys of the lease.
 func (c *Client) KeepAlive(ctx context.Context, id LeaseID, options ...KeepAliveOption) (<-chan *LeaseKeepAliveResponse, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, &ended{err, ""}

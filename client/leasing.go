@@ -19,8 +19,8 @@ const (
 	leasingTTL = 15
 	// maxLeased bounds the cached keys. Further ones are read from the cluster.
 	maxLeased = 100_000
-	// leasedFor is how long a value is used before it is read again. It bounds how late a write
-	// without a lease check is seen.
+	// leasedFor is how long a cached value is used before it is read again. It bounds staleness after a write
+	// that bypasses Leasing.
 	leasedFor = 10 * time.Second
 	// contested is how long a key is not cached after another client has written it.
 	contested = 2 * time.Second
@@ -76,7 +76,8 @@ func (c *Client) leasing(prefix string, ttl int64) (cached *Client, release func
 	}
 }
 
-// leasing has the cached keys of a client. Keys are those of the server, without a namespace.
+// leasing has the cached keys of a client. Keys are as the server stores them, including any namespace
+// prefix.
 type leasing struct {
 	c      *Client
 	prefix string // of leasing keys
@@ -89,7 +90,7 @@ type leasing struct {
 		lease     LeaseID              // 0 without one
 		until     time.Time            // the lease lasts at least until then
 		held      map[string]*leased   // by key
-		contested map[string]time.Time // keys that are not cached until then
+		contested map[string]time.Time // by key: the time before which it is not cached
 	}
 }
 
@@ -101,11 +102,11 @@ type leased struct {
 	kv      *KeyValue
 	header  *ResponseHeader
 	read    time.Time // when kv was asked for
-	writing int       // writes of this client that have not ended
-	writes  int       // all writes of this client
+	writing int       // number of this client's writes of the key in flight
+	writes  int       // number of this client's writes of the key so far
 }
 
-// routineHold has a lease until the client is closed or released.
+// routineHold holds a lease, and replaces it when it is lost, until the client is closed or released.
 func (l *leasing) routineHold() {
 	defer close(l.done)
 	for pause := firstPause; l.ctx.Err() == nil; pause = min(2*pause, lastPause) {
@@ -127,9 +128,9 @@ func (l *leasing) routineHold() {
 
 // hold creates a lease and keeps it until it is lost or ctx ends.
 //
-// The lease is renewed only while the watch is alive: a client that does not see the requests of
-// writers must lose its keys. So a progress response counts only if the member has at least the revision of
-// the last renewal. A member that is cut off from the others answers, too.
+// The lease is renewed only while the watch is alive: a client that misses the revoke requests of writers
+// must lose its keys. A partitioned member also answers progress requests, so a response counts only if it
+// has at least the revision of the preceding renewal.
 func (l *leasing) hold(ctx context.Context) error {
 	began := time.Now()
 	grant, err := l.c.Grant(ctx, l.ttl)
@@ -148,7 +149,7 @@ func (l *leasing) hold(ctx context.Context) error {
 	}
 	renewed := make(chan renewal, 1)
 	alive, renewing := began, false
-	known, least := int64(0), int64(0) // the revision of the last renewal, and that of the one before the last request for progress
+	known, least := int64(0), int64(0) // known: the revision of the last renewal; least: known at the last progress request
 	tick := time.NewTicker(ttl / 5)
 	defer tick.Stop()
 	for {
@@ -196,7 +197,7 @@ func (l *leasing) begin(id LeaseID, until time.Time) {
 	l.extendLocked(until)
 }
 
-// extendLocked sets the end of the lease. The clock of the member may be faster by a tenth.
+// extendLocked sets the end of the lease, less a tenth of the TTL in case the member's clock is faster.
 func (l *leasing) extendLocked(until time.Time) {
 	l.mu.until = until.Add(-lifeOf(l.ttl) / 10)
 }
@@ -208,7 +209,7 @@ func (l *leasing) end(id LeaseID) {
 	l.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), lastPause)
 	defer cancel()
-	_, _ = l.c.Revoke(ctx, id) // else it ends by itself
+	_, _ = l.c.Revoke(ctx, id) // after an error, the lease expires instead
 }
 
 func (l *leasing) expired(now time.Time) bool {
@@ -239,7 +240,7 @@ func (l *leasing) renew(ctx context.Context, id LeaseID) (revision int64, err er
 	return res.Header.GetRevision(), nil
 }
 
-// take handles changes of leasing keys: requests of writers, and deletions.
+// take handles watch events of leasing keys: revoke requests of writers, and deletions.
 func (l *leasing) take(ctx context.Context, id LeaseID, events []*Event) {
 	for _, e := range events {
 		key := string(e.Kv.Key[len(l.prefix):])
@@ -285,7 +286,7 @@ func (l *leasing) giveUp(ctx context.Context, kv *KeyValue) error {
 	return err
 }
 
-// guarded executes a transaction that may be made twice.
+// guarded executes an idempotent transaction, which is retried like a read.
 func (l *leasing) guarded(ctx context.Context, txn *etcdserverpb.TxnRequest) (*TxnResponse, error) {
 	return call[TxnResponse](ctx, l.c, methodGuardedTxn, txn)
 }
@@ -301,9 +302,9 @@ func reading(key, end []byte) *etcdserverpb.RequestOp {
 	return &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestRange{RequestRange: &etcdserverpb.RangeRequest{Key: key, RangeEnd: end}}}
 }
 
-// call makes the calls that concern cached keys. done is false for all others.
+// call handles writes and cacheable reads. For any other request, done is false and nothing is sent.
 func (l *leasing) call(ctx context.Context, c *Client, m method, req proto.Message) (res proto.Message, done bool, err error) {
-	in := *c // its keys are those of the server, and it has the order of c
+	in := *c // a copy without namespace and cache, which keeps the read ordering of c
 	in.space, in.leases = "", nil
 	switch req := c.enter(req).(type) {
 	case *etcdserverpb.RangeRequest:
@@ -342,7 +343,7 @@ func (l *leasing) get(ctx context.Context, c *Client, m method, req *etcdserverp
 			return res, nil
 		}
 		l.leave(string(req.Key), one, contested)
-		one = nil // the user has no permission for the leasing key, say
+		one = nil // fall back to a plain read; the user may lack permission for the leasing key
 	}
 	if one == nil || req.Serializable || req.KeysOnly || req.CountOnly {
 		return call[GetResponse](ctx, c, m, req)
@@ -360,8 +361,8 @@ func (l *leasing) get(ctx context.Context, c *Client, m method, req *etcdserverp
 	return res, nil
 }
 
-// cached returns the answer to a read, if there is one. Otherwise one is the key if this client has
-// its leasing key, or should create it.
+// cached returns res on a cache hit. On a miss, it returns the key's entry if this client owns the leasing
+// key or the caller should create it. Otherwise both results are nil.
 func (l *leasing) cached(key string, req *etcdserverpb.RangeRequest, now time.Time) (one *leased, res *GetResponse) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -375,7 +376,7 @@ func (l *leasing) cached(key string, req *etcdserverpb.RangeRequest, now time.Ti
 		l.mu.held[key] = one
 		return one, nil
 	case one == nil || one.created == 0:
-		return nil, nil // another call creates the leasing key
+		return nil, nil // the key is not cacheable now, or another call is creating the leasing key
 	case one.kv == nil || now.Sub(one.read) > leasedFor:
 		return one, nil
 	}

@@ -13,7 +13,7 @@ import (
 // span is a key that a write may change, or a range of keys if there is an end.
 type span struct{ key, end []byte }
 
-// written appends the spans of operations.
+// written appends to all the spans that ops may write, including those of nested transactions.
 func written(ops []*etcdserverpb.RequestOp, all []span) []span {
 	for _, op := range ops {
 		switch op := op.Request.(type) {
@@ -28,11 +28,11 @@ func written(ops []*etcdserverpb.RequestOp, all []span) []span {
 	return all
 }
 
-// maxOps is how many operations and conditions a member accepts by default. Those of a transaction count together with
-// those of the transactions in it.
+// maxOps is how many operations or conditions a member accepts in a transaction by default. Nested transactions count
+// towards the same limit.
 const maxOps = 128
 
-// countOps returns how many of maxOps a transaction takes.
+// countOps returns the size of a transaction as it counts towards maxOps.
 func countOps(txn *etcdserverpb.TxnRequest) int {
 	inner := 0
 	for _, list := range [][]*etcdserverpb.RequestOp{txn.GetSuccess(), txn.GetFailure()} {
@@ -45,7 +45,7 @@ func countOps(txn *etcdserverpb.TxnRequest) int {
 	return inner + max(len(txn.GetCompare()), len(txn.GetSuccess()), len(txn.GetFailure()))
 }
 
-// merged returns the spans, or one that covers all of them if there are more than most.
+// merged returns all, or a single covering span if len(all) exceeds most.
 func merged(all []span, most int) []span {
 	if len(all) <= max(most, 1) {
 		return all
@@ -138,7 +138,7 @@ func (l *leasing) write(ctx context.Context, c *Client, op *etcdserverpb.Request
 // ownWrite is a write of a key that this client caches.
 type ownWrite struct {
 	*leased
-	number   int // among the writes of the key
+	number   int // the value of leased.writes when this write began
 	revision int64
 }
 
@@ -170,8 +170,8 @@ func (l *leasing) beginWrite(spans []span) map[string]ownWrite {
 	return own
 }
 
-// endWrite ends a write. If it has failed, it may still be made. Then the leasing keys that it requires are
-// not used any more.
+// endWrite marks the writes of beginWrite as finished. A failed write may still be applied later, so its keys are
+// removed from the cache.
 func (l *leasing) endWrite(own map[string]ownWrite, succeeded bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,7 +183,7 @@ func (l *leasing) endWrite(own map[string]ownWrite, succeeded bool) {
 	}
 }
 
-// nameOfEnd returns the end of the range of leasing keys; nil if there is no end.
+// nameOfEnd maps a range end to the range end of the leasing keys. It returns nil for an empty end.
 func (l *leasing) nameOfEnd(end []byte) []byte {
 	switch {
 	case len(end) == 0:
@@ -199,7 +199,7 @@ func (l *leasing) revoke(ctx context.Context, c *Client, res *TxnResponse) error
 	l.mu.Lock()
 	id := l.mu.lease
 	l.mu.Unlock()
-	asked := map[string]int64{} // revisions of the requests to other clients
+	asked := map[string]int64{} // by leasing key: the revision of the revoke request
 	for _, r := range res.Responses {
 		for _, kv := range r.GetResponseRange().Kvs {
 			if id != 0 && LeaseID(kv.Lease) == id {

@@ -18,7 +18,7 @@ const maxLogins = 3
 
 // login holds the token that goes with every call.
 type login struct {
-	user, password string // empty with a token that was given
+	user, password string // empty if Config.Token is set
 	// renewing is held by the goroutine that logs in.
 	renewing chan struct{}
 	mu       struct {

@@ -43,9 +43,8 @@ func (c *Client) Status(ctx context.Context, endpoint string) (*StatusResponse, 
 	return callAt[StatusResponse](ctx, c, endpoint, methodStatus, &etcdserverpb.StatusRequest{})
 }
 
-// HashKV returns the hash of all keys of the member at an endpoint, up to a
-// revision; 0 is now. Members have the same hash at the same revision and
-// compaction.
+// HashKV returns the hash of all keys of the member at an endpoint, up to rev; 0 stands for the
+// current revision. Members with the same compaction revision have the same hash for a given rev.
 func (c *Client) HashKV(ctx context.Context, endpoint string, rev int64) (*HashKVResponse, error) {
 	return callAt[HashKVResponse](ctx, c, endpoint, methodHashKV, &etcdserverpb.HashKVRequest{Revision: rev})
 }

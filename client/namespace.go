@@ -25,7 +25,7 @@ func (c *Client) Namespace(prefix string) *Client {
 	return &n
 }
 
-// enter returns a request with the keys that the server has.
+// enter returns req with the namespace prepended to its keys. It does not modify req.
 func (c *Client) enter(req proto.Message) proto.Message {
 	if c.space == "" {
 		return req
@@ -41,7 +41,7 @@ func (c *Client) enter(req proto.Message) proto.Message {
 	case *etcdserverpb.TxnRequest:
 		c.enterTxn(r)
 	case *etcdserverpb.WatchCreateRequest:
-		if len(r.Key) == 0 { // stands for the first possible key, and is no error as in the other requests
+		if len(r.Key) == 0 { // unlike other requests, a watch allows an empty key: it means the lowest key
 			r.Key = []byte{0}
 		}
 		c.enterRange(&r.Key, &r.RangeEnd)

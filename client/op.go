@@ -26,8 +26,8 @@ const (
 
 var kindNames = [...]string{kindGet: "a get", kindPut: "a put", kindDelete: "a delete", kindTxn: "a transaction", kindMemberList: "a member list", kindWatch: "a watch"}
 
-// option has a bit for each OpOption that was given. So an operation can refuse an
-// option that it does not have, and name it.
+// option is a bit set of the OpOptions that were given. It lets an operation reject an unsupported
+// option by name.
 type option uint32
 
 const (
@@ -124,7 +124,7 @@ func newOp(k kind, key string, options []OpOption) Op {
 	return op
 }
 
-// span makes the range of the options.
+// span sets the key range for WithPrefix or WithFromKey. It sets op.err if range options conflict.
 func (op *Op) span() {
 	ranges := op.set & optRanges
 	switch {

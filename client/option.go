@@ -2,7 +2,7 @@ package client
 
 import "etcd.alt/api/etcdserverpb"
 
-// OpOption is an option of an operation. An operation with an option that it does not have is
+// OpOption is an option of an operation. An option that the operation does not support makes it
 // invalid.
 type OpOption func(*Op)
 

@@ -13,8 +13,8 @@ import (
 // highest one that it had before the call, also from writes and watches. If an answer is older, it asks
 // again, and so reaches the other members in turn, until ctx ends.
 //
-// Reads without WithSerializable are always ordered. GetStream is not compared. The
-// client shares connections with c, but not what it has seen. Close of either closes both.
+// Reads without WithSerializable are always ordered. Responses of GetStream are not checked. The client
+// shares connections with c, but tracks its own highest revision. Close of either closes both.
 func (c *Client) Ordered() *Client {
 	o := *c
 	o.order = &order{}
@@ -31,7 +31,7 @@ func (o *order) last() int64 {
 	return o.seen.Load()
 }
 
-// note adds a revision that was seen.
+// note raises the highest seen revision to revision.
 func (o *order) note(revision int64) {
 	if o == nil {
 		return
@@ -47,14 +47,14 @@ func (o *order) note(revision int64) {
 // errOlder makes the client repeat a read.
 var errOlder = status.Error(codes.Unavailable, "client: the member is behind an answer that this client has seen")
 
-// check returns an error for the answer to a read that is older than the revision seen. It notes
-// the revision of others.
+// check returns errOlder if res answers a read and its revision is below seen. Otherwise it records the
+// revision of res.
 func (o *order) check(m method, res proto.Message, seen int64) error {
 	if o == nil {
 		return nil
 	}
 	h, ok := res.(interface{ GetHeader() *ResponseHeader })
-	if !ok || h.GetHeader().GetRevision() == 0 { // answers about members have none
+	if !ok || h.GetHeader().GetRevision() == 0 { // membership responses have no revision
 		return nil
 	}
 	revision := h.GetHeader().GetRevision()

@@ -12,20 +12,20 @@ import (
 	"etcd.alt/internal/recipe"
 )
 
-// Recipes is for package concurrency only. lost, if set, is called each time that the outcome of a
-// transaction is unknown.
+// Recipes returns the client as a recipe.KV. It is for package concurrency only. lost, if set, is
+// called each time that the outcome of a transaction is unknown.
 func (c *Client) Recipes(lost func()) recipe.KV {
 	plain := *c
 	plain.leases = nil // keys of locks have leases, so they are not cached
 	return recipes{&plain, lost}
 }
 
-// Tasks returns the goroutines that Close waits for. It is for package concurrency only.
+// Tasks returns the goroutines that Close waits for. It is for the subpackages of client only.
 func (c *Client) Tasks() *recipe.Tasks { return &c.tasks }
 
-// recipes implements recipe.KV. The transactions of recipes are guarded by comparisons, so
-// that a second copy changes nothing. The client therefore repeats them as it repeats reads,
-// and locks outlive connections and leaders.
+// recipes implements recipe.KV. The transactions of recipes are guarded by comparisons, so a
+// duplicate changes nothing. The client therefore retries them like reads, and locks survive lost
+// connections and leader changes.
 type recipes struct {
 	c    *Client
 	lost func()

@@ -84,8 +84,8 @@ func (s *Snapshot) receive() {
 	}
 }
 
-// take hashes a received part. The last 32 bytes of the file are its hash and are not included,
-// but only the end shows which bytes these are.
+// take hashes a received part and makes it available to Read. It holds back the last 32 bytes from
+// the hash, because they are the checksum if the stream ends here.
 func (s *Snapshot) take(blob []byte) {
 	s.part = blob
 	s.length += int64(len(blob))

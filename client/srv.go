@@ -11,7 +11,7 @@ import (
 // SRV names the DNS SRV records that a cluster has for its clients:
 // _etcd-client-ssl._tcp.DOMAIN for endpoints with TLS, _etcd-client._tcp.DOMAIN for those without.
 type SRV struct {
-	// Domain has the records.
+	// Domain is the DNS domain of the records.
 	Domain string
 	// Service, if set, is the suffix of the service, as in _etcd-client-ssl-SERVICE._tcp.DOMAIN.
 	Service string

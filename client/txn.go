@@ -18,7 +18,7 @@ import (
 type Txn struct {
 	client *Client
 	op     Op
-	parts  int // how many of If, Then, Else can no longer be given
+	parts  int // the last part given: 1 for If, 2 for Then, 3 for Else
 	err    error
 }
 

@@ -57,9 +57,9 @@ type WatchChan <-chan WatchResponse
 // permission is missing, the last response is Canceled and has the error. When ctx ends, the channel
 // is closed.
 //
-// The watches of a client share a few streams. Of ctx only its end and its outgoing metadata reach
-// the member. A watch that is not read does not delay others. The client keeps up to 256 KiB of
-// events for it, and asks for the rest when they have been read.
+// The watches of a client share a few streams. Only the cancellation and the outgoing metadata of
+// ctx reach the member. A watch that is not read does not delay others. The client buffers up to 256
+// KiB of events for it, and requests the rest when they have been read.
 func (c *Client) Watch(ctx context.Context, key string, options ...OpOption) WatchChan {
 	op := newOp(kindWatch, key, options)
 	if op.err != nil {
@@ -68,7 +68,7 @@ func (c *Client) Watch(ctx context.Context, key string, options ...OpOption) Wat
 	return c.watch(ctx, op.toWatch(), op.has(optCreated))
 }
 
-// refusedWatch returns a watch that has ended before it began.
+// refusedWatch returns a closed channel that holds one Canceled response with err.
 func refusedWatch(err error) WatchChan {
 	out := make(chan WatchResponse, 1)
 	out <- WatchResponse{Canceled: true, err: err}
@@ -90,7 +90,7 @@ func lastResponse(err error) WatchResponse {
 	return WatchResponse{Canceled: true, err: err}
 }
 
-// canceled is a watch that the server has ended.
+// canceled is the error of a watch that the server has ended.
 type canceled struct {
 	header    *ResponseHeader
 	compacted int64
@@ -114,8 +114,8 @@ func canceledBy(res *etcdserverpb.WatchResponse) error {
 	return c
 }
 
-// reasonError converts the text of a reason into an error: that of the table of package errs
-// with this text, if there is one. The text may have the form of a gRPC status.
+// reasonError converts a cancel reason into an error. Authentication, permission and compaction
+// errors become those of package errs. The reason may be a formatted gRPC status.
 func reasonError(reason string) error {
 	text := reason
 	if words, ok := strings.CutPrefix(reason, "rpc error: code = "); ok {

@@ -9,7 +9,7 @@ import (
 // maxUnread is how many bytes of responses the client keeps for a watch that is not read.
 const maxUnread = 256 << 10
 
-// watcher is one watch. Its fields below ended are guarded by watches.mu.
+// watcher is one watch. ended and the fields below it are guarded by watches.mu.
 type watcher struct {
 	c       *Client
 	ctx     context.Context
@@ -18,20 +18,20 @@ type watcher struct {
 	out     chan WatchResponse
 
 	ended   bool         // nothing is added to the queue any more
-	forget  func() bool  // of ctx
+	forget  func() bool  // stops the context.AfterFunc on ctx
 	stream  *watchStream // nil if ended
-	id      int64        // on the stream, if open
+	id      int64        // the watch ID on the stream; valid while open is set
 	open    bool         // the member has created it on the present stream
-	created int64        // the revision at which the member has done so
-	stale   bool         // the answer to an earlier progress request may come after that
+	created int64        // the revision at which the member created it
+	stale   bool         // a progress request was pending when the create request was sent
 	next    int64        // the first revision that was not delivered; 0 while that is not known
-	shown   bool         // notify was done
-	parts   []*Event     // of a revision that is not complete
+	shown   bool         // the Created response was delivered
+	parts   []*Event     // events of the fragments received so far
 
 	queue    []WatchResponse // responses behind the one in out
 	unread   int             // bytes in queue
 	draining bool            // routineDrain runs, and is the only one to send to out and to close it
-	lagging  bool            // the queue is full, and the watch canceled until it is empty
+	lagging  bool            // the queue overflowed; the watch is canceled at the member until it drains
 }
 
 func (c *Client) watch(ctx context.Context, r *etcdserverpb.WatchCreateRequest, notify bool) WatchChan {
@@ -59,9 +59,9 @@ func (w *watcher) cancel() {
 	}
 }
 
-// isStale reports whether a progress response for all watches may answer a request from before this watch, so
-// that it does not cover the events of this watch. A member of upstream's etcd may send it after it has created the watch.
-// Its revision is not above the one of the creation.
+// isStale reports whether a stream-wide progress response may answer a request that predates this watch, and so does
+// not cover its events. A member of upstream's etcd may send such a response after it has created the watch. The
+// response's revision is then at most w.created. isStale clears w.stale.
 func (w *watcher) isStale(revision int64) bool {
 	late := w.stale && revision <= w.created && revision >= w.next
 	w.stale = false
@@ -74,7 +74,7 @@ func (w *watcher) takeLocked(res *etcdserverpb.WatchResponse) error {
 	case res.Canceled:
 		err := canceledBy(res)
 		if tokenRefused(err) {
-			return err // the stream has the token
+			return err // the token belongs to the stream, so the stream must be reopened
 		}
 		// After a compaction the member keeps the ID until the client cancels it.
 		w.open = w.open && res.CompactRevision != 0
@@ -88,15 +88,15 @@ func (w *watcher) takeLocked(res *etcdserverpb.WatchResponse) error {
 			w.deliverLocked(WatchResponse{Header: res.Header, Created: true})
 		}
 	case len(res.Events) == 0:
-		// All events up to the revision were delivered. A server also reports that of watches that
-		// begin later.
+		// A progress notification: all events up to its revision were delivered. Watches with a later start revision get one
+		// too, so next must not decrease.
 		w.next = max(w.next, res.Header.GetRevision()+1)
 		w.deliverLocked(WatchResponse{Header: res.Header})
 	default:
 		w.c.leaveEvents(res.Events)
 		w.parts = append(w.parts, res.Events...)
 		if res.Fragment {
-			return nil // a part of a revision is not delivered: the stream may end here
+			return nil // wait for the last fragment: the stream may break in the middle of a revision
 		}
 		events := w.parts
 		w.parts, w.next = nil, events[len(events)-1].Kv.GetModRevision()+1
@@ -171,7 +171,7 @@ func (w *watcher) dequeue() (res WatchResponse, ok bool) {
 		w.lagging = false
 		w.stream.openLocked(w)
 	}
-	return res, false // if it is over, cancel or the stream ends the watch
+	return res, false // if over is set, cancel or the stream ends the watch
 }
 
 // endLocked ends the watch with a last response.

@@ -68,8 +68,8 @@ func (ws *watches) requestProgress() {
 	}
 }
 
-// watchStream carries watches, on one gRPC stream after the other. Its fields below wake are guarded
-// by watches.mu.
+// watchStream multiplexes watches over a gRPC stream, which it reopens after a failure. Its fields below wake are
+// guarded by watches.mu.
 type watchStream struct {
 	c      *Client
 	key    string
@@ -80,9 +80,9 @@ type watchStream struct {
 	watchers map[*watcher]struct{}
 	byID     map[int64]*watcher // those that are open
 	creates  []*watcher         // to be created
-	creating *watcher           // the member has not answered yet: it creates one watch at a time
+	creating *watcher           // has a pending create request; only one is sent at a time
 	cancels  []int64            // to be canceled
-	progress bool               // to be requested, when all watches are open
+	progress bool               // a progress request is to be sent once all watches are open
 	asked    bool               // there was no progress response since the last request
 	taken    bool               // the present gRPC stream has created a watch, so its token is valid
 	moved    bool               // the present gRPC stream has delivered something
@@ -203,14 +203,14 @@ func (s *watchStream) mayContinue(err error) bool {
 	return code == codes.Unavailable || code == codes.Internal
 }
 
-// leaderlessTime limits a stream for which a member needs no leader.
+// leaderlessTime is the lifetime of a stream that was opened without requiring a leader.
 const leaderlessTime = 10 * time.Second
 
-// follow runs all watches on a new gRPC stream until that ends. taken and moved are those of watchStream.
+// follow runs all watches on a new gRPC stream until that ends. It returns the final s.taken and s.moved.
 //
-// A member that is cut off from the others delivers no events. If the client has several endpoints, the member
-// therefore has to end the stream when it has no leader. leaderless is set if no member has had one for a while. The
-// stream then delivers at least the history.
+// A partitioned member delivers no events. With several endpoints the stream therefore requires a leader, so that
+// such a member ends it. leaderless lifts that requirement when no member has had a leader for a while. The stream
+// then delivers at least past events.
 func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, err error) {
 	var r route
 	ctx, cancel := context.WithCancel(context.WithValue(s.ctx, routeKey{}, &r))
@@ -284,7 +284,7 @@ func (s *watchStream) routineSend(ctx context.Context, stream grpc.ClientStream)
 	}
 }
 
-// sendTo sends a message. If the stream has ended, the reason can be received from it.
+// sendTo sends a message. It returns nil if the stream has ended, because RecvMsg reports the reason.
 func sendTo(ctx context.Context, stream grpc.ClientStream, m any) error {
 	if err := stream.SendMsg(m); err != nil && !errors.Is(err, io.EOF) {
 		return translate(ctx, err)
@@ -335,7 +335,7 @@ func (s *watchStream) take(res *etcdserverpb.WatchResponse) error {
 			break
 		}
 		s.taken = true
-		if w.stream != s { // it has ended
+		if w.stream != s { // the watch ended while it was being created
 			s.cancels = append(s.cancels, res.WatchId)
 			return nil
 		}
@@ -355,7 +355,7 @@ func (s *watchStream) take(res *etcdserverpb.WatchResponse) error {
 		return nil
 	}
 	if w == nil || w.stream != s {
-		return nil // its cancellation is on its way, or was answered
+		return nil // the watch has been canceled, or its cancel request is pending
 	}
 	before := w.next
 	err := w.takeLocked(res)

@@ -4,5 +4,5 @@
 //	res := &electionpb.CampaignResponse{}
 //	err := conn.Invoke(ctx, "/v3electionpb.Election/Campaign", &electionpb.CampaignRequest{Name: []byte("e"), Lease: lease}, res)
 //
-// Go programs have more with concurrency.Election, which shares the election with this service.
+// Go programs should prefer concurrency.Election, which has more features and interoperates with this service.
 package electionpb

@@ -1,6 +1,6 @@
 // Package errs has the errors that members return to clients: a name, a gRPC code and a text for
-// each. Clients compare code and text, so both are equal to upstream's. Errors with details of a
-// request, and the reasons of refused watches, are written where they occur.
+// each. Clients compare code and text, so both are equal to upstream's. Errors that include details
+// of a request, and the cancel reasons of refused watches, are defined where they occur.
 package errs
 
 import (
@@ -17,7 +17,7 @@ type Error struct {
 	text string
 }
 
-// Name returns the name of the variable.
+// Name returns the name of the error's Go variable, such as "Compacted".
 func (e *Error) Name() string { return e.name }
 
 // Code returns the gRPC code. Some errors have the code Unknown although another one would fit,

@@ -4,5 +4,5 @@
 //	res := &lockpb.LockResponse{}
 //	err := conn.Invoke(ctx, "/v3lockpb.Lock/Lock", &lockpb.LockRequest{Name: []byte("printer"), Lease: lease}, res)
 //
-// Go programs have more with concurrency.Mutex, which shares the lock with this service.
+// Go programs should prefer concurrency.Mutex, which has more features and interoperates with this service.
 package lockpb

@@ -29,7 +29,8 @@ type file struct {
 	pkg  string
 }
 
-// files returns the files. Each one follows its imports. Reflection has two names.
+// files returns the proto files, each after its imports. The reflection file is listed twice, as v1
+// and v1alpha.
 func files() []file {
 	return []file{
 		{mvccpb.File_api_mvccpb_mvcc_proto, "mvccpb"},
@@ -43,7 +44,7 @@ func files() []file {
 	}
 }
 
-// Method is one RPC of the interface, served or not.
+// Method is one RPC of the API, whether or not members serve it.
 type Method struct {
 	Path                         string // "/etcdserverpb.KV/Put"
 	Service, Name                string // "etcdserverpb.KV", "Put"
@@ -51,8 +52,8 @@ type Method struct {
 	ClientStreams, ServerStreams bool
 }
 
-// Type is the kind of RPC in the words of metrics: "unary", "client_stream",
-// "server_stream" or "bidi_stream".
+// Type returns the kind of RPC as a metric label: "unary", "client_stream", "server_stream" or
+// "bidi_stream".
 func (m *Method) Type() string {
 	switch {
 	case m.ClientStreams && m.ServerStreams:
@@ -65,7 +66,7 @@ func (m *Method) Type() string {
 	return "unary"
 }
 
-// Methods are all RPCs that the interface has, in the order of the files.
+// Methods returns all RPCs of the API, in the order of the proto files.
 func Methods() []Method {
 	var all []Method
 	for _, f := range files() {
@@ -87,7 +88,7 @@ func Methods() []Method {
 	return all
 }
 
-// messageType finds the Go type of one of our messages, which are all linked.
+// messageType returns the Go type of a message of this module. All are linked into the program.
 func messageType(d protoreflect.MessageDescriptor) protoreflect.MessageType {
 	t, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
 	if err != nil {
@@ -96,8 +97,7 @@ func messageType(d protoreflect.MessageDescriptor) protoreflect.MessageType {
 	return t
 }
 
-// Descriptors returns a registry of its own with the files under the names of
-// the wire.
+// Descriptors returns a new registry that has the proto files under their wire names.
 func Descriptors() (*protoregistry.Files, error) {
 	all := files()
 	r := &renaming{packages: map[string]string{}, paths: map[string]string{}}
@@ -107,7 +107,7 @@ func Descriptors() (*protoregistry.Files, error) {
 	}
 	registry := &protoregistry.Files{}
 	for _, f := range all {
-		r.packages[string(f.ours.Package())] = f.pkg // the second name of a file, the second time
+		r.packages[string(f.ours.Package())] = f.pkg // set again, because the reflection file has two wire names
 		d, err := protodesc.NewFile(r.file(f), registry)
 		if err != nil {
 			return nil, fmt.Errorf("wire: %s: %w", f.pkg, err)
@@ -123,7 +123,7 @@ func filePath(f file) string {
 	return strings.ReplaceAll(f.pkg, ".", "/") + "/" + path.Base(f.ours.Path())
 }
 
-// renaming puts our packages and files under other names.
+// renaming maps this module's proto packages and file paths to their wire names.
 type renaming struct{ packages, paths map[string]string }
 
 func (r *renaming) file(f file) *descriptorpb.FileDescriptorProto {
@@ -154,7 +154,7 @@ func (r *renaming) message(m *descriptorpb.DescriptorProto) {
 	}
 }
 
-// name renames a reference, ".package.Message".
+// name returns the wire name of a type reference of the form ".package.Message".
 func (r *renaming) name(s *string) *string {
 	if s == nil {
 		return nil

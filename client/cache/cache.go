@@ -4,8 +4,8 @@
 //	defer settings.Close()
 //	kv, ok := settings.View().Get("settings/color")
 //
-// A View is the state of the keys at one revision. It never changes, so any number of reads from
-// it fit together. Reads need no request and no lock.
+// A View is the state of the keys at one revision. It never changes, so all reads from it are consistent with
+// each other. Reads need no request and no lock.
 //
 // # Guarantees
 //
@@ -76,10 +76,11 @@ type Cache struct {
 	err    error // set before done is closed
 
 	mu      sync.Mutex
-	changed chan struct{} // closed with the next view; nil without a Wait
+	changed chan struct{} // closed when the next view is published; nil until Wait needs it
 }
 
-// New returns a cache that has been filled. ctx bounds only that. An empty prefix stands for all keys.
+// New reads all keys with the prefix and returns the cache. ctx bounds only this initial read. An empty prefix
+// stands for all keys.
 func New(ctx context.Context, c *client.Client, prefix string) (*Cache, error) {
 	k := &Cache{client: c, prefix: prefix, done: make(chan struct{})}
 	if err := k.fill(ctx); err != nil {
@@ -97,7 +98,7 @@ func New(ctx context.Context, c *client.Client, prefix string) (*Cache, error) {
 // View returns the newest state that the cache has.
 func (k *Cache) View() *View { return k.view.Load() }
 
-// progressPause is the time between two requests for the revision of the watch.
+// progressPause is the time between two progress requests of Wait.
 const progressPause = 100 * time.Millisecond
 
 // Wait blocks until the cache has a revision, and returns a view of that revision or a later one. It returns
@@ -127,7 +128,7 @@ func (k *Cache) Wait(ctx context.Context, revision int64) (*View, error) {
 	}
 }
 
-// next returns a channel that is closed with the next view.
+// next returns a channel that is closed when the next view is published.
 func (k *Cache) next() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -144,7 +145,7 @@ func (k *Cache) Latest(ctx context.Context) (*View, error) {
 	if key == "" {
 		key = "\x00"
 	}
-	// It is a range, because a client of Leasing may answer a read of one key with an old revision.
+	// Read a range, because a Leasing client may answer a single-key read with an old revision.
 	res, err := k.client.Get(ctx, key, client.WithRange(key+"\x00"), client.WithKeysOnly())
 	if err != nil {
 		return nil, err
@@ -172,7 +173,7 @@ func (k *Cache) Close() {
 	<-k.done
 }
 
-// publish makes the present keys visible.
+// publish stores a copy of k.keys as the view at revision, and wakes the callers of Wait.
 func (k *Cache) publish(revision int64) {
 	k.view.Store(&View{revision: revision, keys: k.keys.Copy()})
 	k.mu.Lock()
@@ -187,7 +188,7 @@ func (k *Cache) publish(revision int64) {
 func (k *Cache) fill(ctx context.Context) error {
 	for {
 		err := k.copy(ctx)
-		if !errors.Is(err, errs.Compacted) { // else the pages take too long for one revision: start again
+		if !errors.Is(err, errs.Compacted) { // start again if the revision was compacted between two pages
 			return err
 		}
 	}
@@ -234,7 +235,7 @@ func (k *Cache) follow(ctx context.Context) error {
 		if err := res.Err(); err != nil {
 			return err
 		}
-		revision := res.Header.GetRevision() // of a progress notification, which follows all events up to it
+		revision := res.Header.GetRevision() // without events: a progress notification up to this revision
 		for _, e := range res.Events {
 			if e.Type == client.EventPut {
 				k.keys.Set(string(e.Kv.Key), e.Kv)

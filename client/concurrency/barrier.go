@@ -11,8 +11,8 @@ import (
 
 // Barrier blocks the callers of Wait while any session holds it. It must be used by one goroutine at a time.
 //
-// If a process dies that holds the barrier, its hold ends when the session's TTL has passed. A Barrier does not
-// guarantee that it is still open when Wait has returned: another session may hold it again.
+// If a process dies while it holds the barrier, its hold ends when the session's TTL has passed. The barrier
+// may already be closed again when Wait returns, because another session may call Hold.
 type Barrier struct {
 	s    *Session
 	name string
@@ -83,7 +83,7 @@ func (s *Session) part(ctx context.Context, name string) error {
 type DoubleBarrier struct {
 	s              *Session
 	name           string
-	members, ready string // the name of the keys of members, and the key that exists while they work
+	members, ready string // members: the name above the participants' keys; ready: a key that exists during a round
 	count          int
 	joined         int64 // creation revision of the session's key, 0 for none
 	round          int64 // creation revision of ready, 0 if the session has not entered
@@ -94,8 +94,8 @@ func NewDoubleBarrier(s *Session, name string, count int) *DoubleBarrier {
 	return &DoubleBarrier{s: s, name: name, members: name + "/members", ready: name + "/ready", count: count}
 }
 
-// Enter blocks until count sessions have called it. If ctx ends before, the session does not count
-// any more, unless the error says that this has failed.
+// Enter blocks until count sessions have called it. If ctx ends first, the session withdraws from the barrier.
+// A failure to withdraw is included in the error.
 func (b *DoubleBarrier) Enter(ctx context.Context) error {
 	if b.round != 0 {
 		return errors.New("concurrency: Enter was called twice without Leave")
@@ -111,7 +111,7 @@ func (b *DoubleBarrier) Enter(ctx context.Context) error {
 	return nil
 }
 
-// tryEnter reports whether all members are there.
+// tryEnter reports whether the round has begun. It begins the round if count sessions have joined.
 func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64, err error) {
 	c := b.s.client
 	res, err := c.Txn().Then(client.OpGet(b.ready), client.OpGet(b.members+"/", client.WithPrefix(), client.WithCountOnly())).Commit(ctx)
@@ -120,7 +120,7 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64
 	}
 	if found := res.Responses[0].GetResponseRange().Kvs; len(found) > 0 {
 		round := found[0].CreateRevision
-		// If all members are newer, those of that round have ended without Leave.
+		// If all participants joined after ready was created, it is left over from sessions that ended without Leave.
 		over, err := c.Txn().
 			If(client.Compare(client.CreateRevision(b.ready), "=", round), client.Compare(client.CreateRevision(b.members+"/"), ">", round).WithPrefix()).
 			Then(client.OpDelete(b.ready)).Commit(ctx)
@@ -136,7 +136,7 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64
 	if res.Responses[1].GetResponseRange().Count < int64(b.count) {
 		return false, res.Header.Revision, nil
 	}
-	// The session's own key guards the write: a copy that arrives after Leave changes nothing.
+	// The session's own key guards the write: a delayed duplicate that arrives after Leave changes nothing.
 	own := fmt.Sprintf("%s/%x", b.members, int64(b.s.lease))
 	opened, err := c.Txn().
 		If(client.Compare(client.CreateRevision(b.ready), "=", 0), client.Compare(client.CreateRevision(own), "=", b.joined)).
@@ -148,7 +148,7 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64
 		b.round = opened.Header.Revision
 		return true, 0, nil
 	}
-	return false, res.Header.Revision, nil // another member was faster, which is an event
+	return false, res.Header.Revision, nil // another participant created ready first; that event wakes follow
 }
 
 // Leave blocks until all sessions that have entered have called it, or have ended.

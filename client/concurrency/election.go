@@ -32,7 +32,7 @@ type Election struct {
 func NewElection(s *Session, name string) *Election { return &Election{s: s, name: name} }
 
 // ResumeElection returns an election that the session has won before, for example in another
-// process. key and rev are the values of Key and Rev after that.
+// process. key and rev are the values that Key and Rev returned after that win.
 func ResumeElection(s *Session, name, key string, rev int64) *Election {
 	s.use(name)
 	return &Election{s: s, name: name, won: &recipe.Leadership{Name: []byte(name), Key: []byte(key), Revision: rev, Lease: int64(s.lease)}}
@@ -54,7 +54,7 @@ func (e *Election) Campaign(ctx context.Context, value string) error {
 		}
 		return errors.Join(err, e.s.unuse(e.name))
 	}
-	if e.won != nil { // it was counted by the first call
+	if e.won != nil { // an earlier Campaign has already counted this Election as a user
 		e.s.forget(e.name)
 	}
 	e.won, e.header = won, header
@@ -87,7 +87,7 @@ func (e *Election) Resign(ctx context.Context) error {
 	if e.won == nil {
 		return nil
 	}
-	last := e.s.forget(e.name) // before the deletion: a key that is written after it has no user
+	last := e.s.forget(e.name) // before the deletion, so that a late write of the key counts as unused
 	header, err := e.resign(ctx)
 	if err == nil && last {
 		// A delayed transaction may have written the key again.
@@ -121,9 +121,10 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[*client.GetResponse, e
 	return Observe(ctx, e.s.client, e.name)
 }
 
-// Observe yields the leader of the election with this name, each later leader, and each change of
-// a leader's value. Kvs has one record, that of the leader. The sequence ends with the loop or
-// with an error, also that of ctx, as its last element. It needs no session.
+// Observe yields the leader of the election with this name, each later leader, and each change of a
+// leader's value. Kvs has one record, that of the leader. The sequence runs until the caller leaves
+// the loop or an error occurs, including the end of ctx. The error is the last element. Observe
+// needs no session.
 func Observe(ctx context.Context, c *client.Client, name string) iter.Seq2[*client.GetResponse, error] {
 	return func(yield func(*client.GetResponse, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)

@@ -15,9 +15,9 @@ import (
 // retryPause is the time between two attempts while members are unavailable.
 const retryPause = 50 * time.Millisecond
 
-// follow calls try until it is done, and again each time that a key with a prefix has changed since
-// the revision that try returned. While members are unavailable, it repeats try, which must guard
-// its writes against that. It returns ErrSessionExpired if the session ends.
+// follow calls try until it reports done. Between calls it waits for a change under prefix after
+// the revision that try returned. It also retries after an Unavailable error, so the writes of try
+// must be idempotent. It returns ErrSessionExpired if the session ends.
 func (s *Session) follow(ctx context.Context, prefix string, try func(context.Context) (done bool, revision int64, err error)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -44,7 +44,8 @@ func (s *Session) follow(ctx context.Context, prefix string, try func(context.Co
 	}
 }
 
-// awaitChange blocks until a key with a prefix has changed at a revision or later.
+// awaitChange blocks until a key under prefix changes at revision start or later, or start is
+// compacted.
 func (s *Session) awaitChange(ctx context.Context, prefix string, start int64) error {
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()

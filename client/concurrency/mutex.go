@@ -23,16 +23,17 @@ type Mutex struct {
 	s    *Session
 	name string
 	held *recipe.Ownership // nil if the lock is not held
-	// behind is the prefix of the keys that the lock waits for, if these are not all of its name.
+	// behind is the prefix of the keys that the lock waits for. If empty, it waits for the keys of
+	// name.
 	behind string
 }
 
 // NewMutex returns the lock with this name. It is not held.
 func NewMutex(s *Session, name string) *Mutex { return &Mutex{s: s, name: name} }
 
-// Lock blocks until the session holds the lock. Sessions get it in the order of their calls. If
-// ctx ends, the session leaves the queue before Lock returns, unless the error says that this
-// has failed.
+// Lock blocks until the session holds the lock. Sessions get it in the order of their calls. If ctx
+// ends, the session leaves the queue before Lock returns. A failure to leave is included in the
+// error.
 func (m *Mutex) Lock(ctx context.Context) error { return m.get(ctx, recipe.Lock) }
 
 // TryLock is like Lock, but returns ErrLocked instead of waiting.
@@ -55,7 +56,7 @@ func (m *Mutex) get(ctx context.Context, get func(context.Context, recipe.KV, re
 		}
 		return errors.Join(err, m.s.unuse(m.name))
 	}
-	if m.held != nil { // it was counted by the first call
+	if m.held != nil { // an earlier call has already counted this Mutex as a user
 		m.s.forget(m.name)
 	}
 	m.held = o

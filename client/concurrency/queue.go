@@ -27,7 +27,7 @@ import (
 type PriorityQueue struct {
 	s      *Session
 	prefix string
-	mark   string // a key of this PriorityQueue, with the number of its last call of take that has removed an item
+	mark   string // a key unique to this instance; its value is the number of the last take that removed an item
 	mu     sync.Mutex
 	takes  int // calls of take
 }
@@ -43,8 +43,8 @@ func (q *PriorityQueue) Enqueue(ctx context.Context, value string, priority uint
 	return err
 }
 
-// Dequeue removes the first item and returns its value. It blocks while the queue is empty. If it
-// returns an error that says so, the item may have been removed.
+// Dequeue removes the first item and returns its value. It blocks while the queue is empty. If the outcome
+// of the removal is unknown, the error states that the item may have been removed.
 func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 	err = q.s.follow(ctx, q.prefix, func(ctx context.Context) (bool, int64, error) {
 		for {
@@ -62,7 +62,7 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 	return value, err
 }
 
-// first returns the first item. If the queue is empty, it returns the revision at which it was.
+// first returns the first item. If the queue is empty, it returns nil and the revision of the read.
 func (q *PriorityQueue) first(ctx context.Context) (item *client.KeyValue, revision int64, err error) {
 	c := q.s.client
 	for {
@@ -82,9 +82,9 @@ func (q *PriorityQueue) first(ctx context.Context) (item *client.KeyValue, revis
 	}
 }
 
-// take removes an item, and reports whether this call has done so. The transaction is repeated if
-// its answer was lost. The mark tells whether the first copy has removed the item. take does not
-// end with ctx, since the item would be lost.
+// take removes an item, and reports whether this call has done so. If the response is lost, it retries the
+// transaction, and q.mark shows whether an earlier attempt removed the item. Once started, take ignores the
+// end of ctx, since the item would be lost.
 func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken bool, err error) {
 	q.mu.Lock() // all calls of take share the mark
 	defer q.mu.Unlock()

@@ -23,15 +23,15 @@ func NewRWMutex(s *Session, name string) *RWMutex {
 	}
 }
 
-// RLock blocks until no writer holds the lock or has asked for it before. If ctx ends, the session leaves
-// the queue before RLock returns, unless the error says that this has failed.
+// RLock blocks until all earlier writers have released the lock. If ctx ends, the session leaves the queue
+// before RLock returns. A failure to leave is included in the error.
 func (m *RWMutex) RLock(ctx context.Context) error { return m.read.Lock(ctx) }
 
 // RUnlock releases the lock after RLock.
 func (m *RWMutex) RUnlock(ctx context.Context) error { return m.read.Unlock(ctx) }
 
-// Lock blocks until all earlier callers have released the lock. If ctx ends, the session leaves
-// the queue before Lock returns, unless the error says that this has failed.
+// Lock blocks until all earlier callers have released the lock. If ctx ends, the session leaves the queue
+// before Lock returns. A failure to leave is included in the error.
 func (m *RWMutex) Lock(ctx context.Context) error { return m.write.Lock(ctx) }
 
 // Unlock releases the lock after Lock.

@@ -24,7 +24,7 @@ type Session struct {
 	tasks  recipe.Tasks // goroutines that may outlive the call that started them
 	mu     struct {
 		sync.Mutex
-		users map[string]int      // by name: calls that wait, locks that are held
+		users map[string]int      // by name: the number of waiting calls and held locks
 		lost  map[string]struct{} // names with a key that may be written late, see routineSweep
 	}
 }
@@ -55,15 +55,16 @@ func (s *Session) forget(name string) bool {
 	return true
 }
 
-// ticket describes a call that is counted as a user of the name.
+// ticket returns the recipe.Ticket for a call. The call must already be counted by use.
 func (s *Session) ticket(name, value string) recipe.Ticket {
 	return recipe.Ticket{
 		Name: []byte(name), Lease: int64(s.lease), Value: []byte(value), Go: func(do func()) { s.tasks.Go(do) }, Session: s.alive,
-		Late: func() { _ = s.releaseKey(s.alive, name) }, // the call has returned: nothing gets the error
+		Late: func() { _ = s.releaseKey(s.alive, name) }, // the call has returned, so the error is dropped
 	}
 }
 
-// queueing returns the cluster for calls that write the session's key for a name.
+// queueing returns the recipe.KV for calls that write the session's key for a name. It starts a
+// sweep if the outcome of a write is unknown.
 func (s *Session) queueing(name string) recipe.KV {
 	return s.client.Recipes(func() { s.sweep(name) })
 }
@@ -88,8 +89,8 @@ func (s *Session) sweep(name string) {
 // sweepPause is the time between two sweeps.
 const sweepPause = time.Second
 
-// routineSweep deletes late keys until the session ends. One request lists the keys of the
-// lease, however many names are lost.
+// routineSweep deletes keys left by late writes until the session ends. Each sweep lists the keys
+// of the lease in one request, regardless of the number of names in mu.lost.
 func (s *Session) routineSweep() {
 	tick := time.NewTicker(sweepPause)
 	defer tick.Stop()
@@ -106,7 +107,7 @@ func (s *Session) routineSweep() {
 	}
 }
 
-// sweepKeys deletes those of the lease's keys that are lost and not used.
+// sweepKeys deletes each key that belongs to a name in mu.lost and has no users.
 func (s *Session) sweepKeys(keys [][]byte) {
 	for _, key := range keys {
 		name, ok := recipe.NameOf(key, int64(s.lease))
@@ -114,7 +115,7 @@ func (s *Session) sweepKeys(keys [][]byte) {
 		_, lost := s.mu.lost[name]
 		s.mu.Unlock()
 		if ok && lost && !s.used(name) {
-			_ = s.abandon(s.alive, name) // the next sweep finds the key again
+			_ = s.abandon(s.alive, name) // after an error, the next sweep retries
 		}
 	}
 }
@@ -137,7 +138,7 @@ func (s *Session) unuse(name string) error {
 	if !s.forget(name) {
 		return nil
 	}
-	// The context of the call has ended, so that is not used.
+	// Do not use the context of the call, which may have ended.
 	if err := s.releaseKey(context.Background(), name); err != nil {
 		return fmt.Errorf("concurrency: failed to leave the queue for %q; the key expires with the session: %w", name, err)
 	}
@@ -216,7 +217,7 @@ func NewSession(ctx context.Context, c *client.Client, options ...SessionOption)
 // then.
 func (s *Session) routineWait(answers <-chan *client.LeaseKeepAliveResponse) {
 	for range answers {
-		// only the end counts
+		// discard responses until the channel is closed
 	}
 	s.cancel()
 	close(s.done)

@@ -10,8 +10,8 @@ import (
 	"etcd.alt/client"
 )
 
-// STM is software transactional memory: the view of the cluster that a function of NewSTM has. It
-// belongs to the goroutine that runs the function.
+// STM is software transactional memory: the view of the cluster that NewSTM passes to its apply
+// function. It belongs to the goroutine that runs the function.
 //
 // All reads are of one revision. The writes are made together, and only if no key that was read has
 // changed since. So transactions are strictly serializable.
@@ -79,7 +79,7 @@ type memory struct {
 	writes   map[string]write
 }
 
-// readError carries the error of a read through the function of the transaction.
+// readError is the panic value that carries a read's error out of the apply function.
 type readError struct{ error }
 
 func (s *memory) run(apply func(STM) error) (err error) {
@@ -99,7 +99,7 @@ func (s *memory) read(key string) *client.KeyValue {
 	if kv, known := s.reads[key]; known {
 		return kv
 	}
-	// It is a range, because a client of Leasing may answer a read of one key with an old revision.
+	// Read a range, because a Leasing client may answer a single-key read with an old revision.
 	res, err := s.client.Get(s.ctx, key, client.WithRange(key+"\x00"), client.WithRev(s.revision))
 	if err != nil {
 		panic(readError{err})

@@ -23,16 +23,16 @@ const (
 	maxFrame      = 16384
 	defaultWindow = 65535
 	mostWindow    = 1<<31 - 1
-	creditAt      = 1 << 20 // bytes after which the connection's window is opened again
+	creditAt      = 1 << 20 // received bytes after which a connection WINDOW_UPDATE is sent
 	lastID        = 1 << 30 // a connection with a higher stream ID is replaced
 	maxHeld       = 4 << 20 // bytes that may wait for the socket
 	readBuffer    = 32 << 10
 	keepBuffer    = 256 << 10
 
-	// silence is how long a server may send nothing while calls are open before it is probed. After three more
-	// such times the connection is closed.
+	// silence is how long a server may send nothing while calls are open before it is pinged. After four times
+	// as long, the connection is closed.
 	silence = 5 * time.Second
-	// stuck is how long a server may be silent while calls are open before others are preferred.
+	// stuck is how long a server with open calls may be silent before other servers are preferred.
 	stuck = time.Second
 )
 
@@ -50,8 +50,8 @@ type conn struct {
 	fr     *http2.Framer
 	dec    *hpack.Decoder
 	batch  rpc.Batch
-	block  []byte // of a header that has not ended
-	fields reply  // of the block that is decoded
+	block  []byte // the fragments of an incomplete header block
+	fields reply  // the fields of the header block being decoded
 	credit int
 
 	read atomic.Int64 // Unix nanoseconds: the last bytes arrived, or a call began while no other was open
@@ -64,19 +64,19 @@ type conn struct {
 		rest         []byte // the unwritten end of a buffer
 		writing      bool   // a write is under way
 		handed       bool   // only routineWrite uses the socket, until all bytes are written
-		window       int64  // bytes that the server accepts on the connection
-		streamWindow int64  // and on each stream
+		window       int64  // the connection's remaining send window, in bytes
+		streamWindow int64  // the initial send window of each stream
 		streams      uint32
 		greeted      bool
 		draining     bool // the server takes no more calls
 		err          error
 	}
-	writer sync.Cond      // on mu: handed or err is set
-	socket *socket.Socket // of nc; nil with TLS
+	writer sync.Cond      // uses mu; signaled when handed or err is set
+	socket *socket.Socket // the socket of nc; nil with TLS
 	reader io.Reader      // socket or nc
 }
 
-// call is a call without an answer. It is owned by routineRead, once it was sent.
+// call is a call in flight. Once it is sent, routineRead owns it.
 type call struct {
 	answer  Answerer
 	prefix  [5]byte
@@ -128,7 +128,7 @@ func (c *conn) serve() error {
 	return err
 }
 
-// fail ends the connection. The first reason counts.
+// fail closes the connection. Only the first error is kept.
 func (c *conn) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,7 +147,7 @@ func (c *conn) isStuck() bool {
 	return len(c.mu.calls) > 0 && time.Since(time.Unix(0, c.read.Load())) > stuck
 }
 
-// send appends a request unless the connection cannot take it at once.
+// send appends a request to the write buffer. It returns false if the connection cannot accept it now.
 func (c *conn) send(block, message []byte, a Answerer) bool {
 	c.mu.Lock()
 	taken, last := c.sendLocked(block, message, a), c.mu.next > lastID

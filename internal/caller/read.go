@@ -92,7 +92,8 @@ func (c *conn) onSettings(f *http2.SettingsFrame) error {
 	return nil
 }
 
-// notSent is the error of calls that the server has not processed. The official client repeats writes with this text.
+// notSent is the error of calls that the server has not processed. The official client retries a write that fails with
+// this text.
 var notSent = status.New(codes.Unavailable, "there is no connection available")
 
 // onGoAway ends the calls that the server will not process. The connection ends when the other calls have ended.
@@ -196,8 +197,9 @@ func (c *conn) onData(f *http2.DataFrame) error {
 	return nil
 }
 
-// begin prepares for a message of known size. If it does not fit the stream's window, it is received only if there is room
-// for it. The memory grows with the bytes that come: the size is only what the server claims.
+// begin prepares to receive a message once its length prefix is read. If the message exceeds the stream's window and
+// the Answerer has no room, the call is canceled. The buffer grows as data arrives, because the announced size is not
+// trusted.
 func (c *conn) begin(id uint32, one *call) {
 	one.size = int(binary.BigEndian.Uint32(one.prefix[1:]))
 	one.message = make([]byte, 0, min(one.size, defaultWindow))

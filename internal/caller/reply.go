@@ -25,7 +25,7 @@ type reply struct {
 	http          string
 	code, message string
 	details       string
-	last          bool // the stream ends with the block
+	last          bool // the current header block ends the stream
 }
 
 func (r *reply) add(f hpack.HeaderField) {
@@ -50,7 +50,7 @@ func (r *reply) merge(o *reply) {
 	}
 }
 
-// status returns the error of an answer; nil if it is none.
+// status returns the error status of an answer, or nil for OK.
 func (r *reply) status() *status.Status {
 	if r.code == "0" {
 		return nil

@@ -31,7 +31,7 @@ type Answerer interface {
 	// with those to the other answers that have arrived.
 	Answered(b *rpc.Batch, message []byte, err *status.Status)
 	// ReserveReply reports whether a large answer may be received now. If not, the call is cancelled, and Answered is not
-	// called. An answer that waited at the server would hold up the other calls of the connection there.
+	// called. Leaving the answer queued at the server would delay the other calls of the connection.
 	ReserveReply(size int) bool
 }
 
@@ -84,9 +84,9 @@ func (s *Set) Close() {
 	s.tasks.Wait()
 }
 
-// Send queues a request for the next Flush. It returns false if no connection can take it now: then a is not called.
-// block comes from HeaderBlock. Neither block nor message is kept. A server that has not answered for a while is the last
-// choice.
+// Send queues a request for the next Flush. If no connection can accept it now, Send returns false and never calls the
+// Answerer. block comes from HeaderBlock. Neither block nor message is retained. A server that has not answered for a
+// while is the last choice.
 func (s *Set) Send(block, message []byte, a Answerer) bool {
 	conns := *s.ready.Load()
 	first := int(s.turn.Add(1))
@@ -105,7 +105,7 @@ func (s *Set) Send(block, message []byte, a Answerer) bool {
 	return false
 }
 
-// Flush sends the requests of all calls of Send so far. It never blocks.
+// Flush sends all requests that Send has queued. It never blocks.
 func (s *Set) Flush() {
 	for _, c := range *s.ready.Load() {
 		c.flush()

@@ -60,7 +60,7 @@ const (
 
 // Join registers a member and blocks until the cluster is complete. It returns the members in the
 // form of --initial-cluster. While the service is unavailable, Join retries until ctx ends. A
-// repeated Join of the same member, for example after a restart, is no second registration.
+// member that joins again, for example after a restart, keeps its first registration.
 func Join(ctx context.Context, o Options, self Member) (initialCluster string, err error) {
 	for pause := firstPause; ; pause = min(2*pause, lastPause) {
 		initialCluster, err = join(ctx, &o, &self)
@@ -113,8 +113,8 @@ func (r *registry) memberKey(id uint64) string {
 	return r.prefix + "members/" + strconv.FormatUint(id, 16)
 }
 
-// registered is the state of a registry at a revision. members has no more members than size, in
-// the order of their registration.
+// registered is the state of a registry at a revision. members is in the order of registration,
+// truncated to size.
 type registered struct {
 	revision int64
 	size     int
@@ -213,7 +213,7 @@ func (r *registry) wait(ctx context.Context, key string) (string, error) {
 		if change, ok := <-changes; !ok {
 			return "", ctx.Err()
 		} else if err := change.Err(); errors.Is(err, errs.Compacted) {
-			changes = nil // the service has forgotten what was missed: read again
+			changes = nil // the missed events were compacted: read and watch again
 		} else if err != nil {
 			return "", fmt.Errorf("watch --discovery-token %s: %w", r.Token, err)
 		}

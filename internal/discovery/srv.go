@@ -22,8 +22,8 @@ type SRVOptions struct {
 	WithinDomain bool
 }
 
-// FromSRV returns the peer URLs that have SRV records, and the one of the member itself. That is the
-// one whose host has the address of the member's own peer URL.
+// FromSRV returns the peer URLs in the SRV records. own is the URL among them that resolves to the
+// same address as the member's advertised peer URL.
 func FromSRV(ctx context.Context, o SRVOptions, advertised []url.URL) (all []url.URL, own url.URL, err error) {
 	if len(advertised) != 1 {
 		return nil, own, fmt.Errorf("--initial-advertise-peer-urls must have exactly one URL with --discovery-srv, and has %d", len(advertised))

@@ -39,7 +39,7 @@ type Gateway struct {
 	// dialTimeout bounds one attempt to connect to an endpoint. An endpoint that does not answer at
 	// all must not hold up a client for the minutes that the kernel would try.
 	dialTimeout time.Duration
-	turn        atomic.Uint64 // of endpoints
+	turn        atomic.Uint64 // round-robin counter over endpoints
 	ctx         context.Context
 	cancel      context.CancelFunc
 	tasks       sync.WaitGroup
@@ -48,7 +48,7 @@ type Gateway struct {
 		sync.Mutex
 		closed bool
 		open   map[io.Closer]struct{} // listeners, and both sides of connections
-		count  int                    // clients
+		count  int                    // number of connected clients
 	}
 }
 
@@ -116,7 +116,8 @@ func (g *Gateway) Close() {
 	g.tasks.Wait()
 }
 
-// hold makes Close close c. It closes c and returns false if the Gateway is closed already.
+// hold registers c to be closed by Close. If the Gateway is closed already, it closes c and returns
+// false.
 func (g *Gateway) hold(c io.Closer) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -128,7 +129,7 @@ func (g *Gateway) hold(c io.Closer) bool {
 	return true
 }
 
-// release closes c.
+// release closes c and unregisters it.
 func (g *Gateway) release(c io.Closer) {
 	c.Close()
 	g.mu.Lock()
@@ -162,8 +163,8 @@ func (g *Gateway) leave(c net.Conn) {
 	g.tasks.Done()
 }
 
-// forward connects a client with a member until both have ended their halves, or one of the
-// connections has failed.
+// forward copies bytes between a client and a member until both have closed their write sides, or
+// one of the connections has failed.
 func (g *Gateway) forward(client net.Conn) {
 	member := g.connect()
 	if member == nil || !g.hold(member) {
@@ -179,8 +180,8 @@ func (g *Gateway) forward(client net.Conn) {
 	<-done
 }
 
-// pass copies bytes from one side to the other, and then ends the other's half. If a side has
-// failed, both connections are closed, which ends the other direction, too.
+// pass copies bytes in one direction until EOF, and then half-closes the destination. After an
+// error it closes both connections, which ends the other direction, too.
 func pass(to, from net.Conn) {
 	_, err := io.Copy(to, from)
 	if half, ok := to.(interface{ CloseWrite() error }); ok && err == nil {

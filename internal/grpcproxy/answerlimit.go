@@ -9,29 +9,29 @@ import (
 )
 
 const (
-	// createPatience is how long a member may take to create a watch before another one is asked, and
-	// renewPatience to answer a renewal.
+	// createPatience is how long a member may take to create a watch before another member is tried. renewPatience is the
+	// same limit for a lease renewal.
 	createPatience, renewPatience = 2 * time.Second, time.Second
-	// mostPatience is the upper limit of both for members that were slow.
+	// mostPatience caps both limits, which grow when members are slow.
 	mostPatience = 16 * time.Second
 )
 
-// answerLimit limits the time without an answer on a stream to a member. After a stream without an answer, the next one goes to
-// another member, with twice the limit. So a slow member is not left again and again. An answer sets the limit to twice the time
-// that it took.
+// answerLimit is an adaptive timeout for answers on a stream to a member. After a timeout, the next stream goes to
+// another member with twice the limit, so that slow members do not cause endless failovers. Each answer sets the limit
+// to twice its latency, between least and mostPatience.
 type answerLimit struct {
 	least, limit time.Duration
 	since        time.Time   // when the wait for the next answer has begun
 	timer        *time.Timer // of the present stream; nil before the first one
 	member       string      // the address of the present stream's member
-	silent       string      // that of the last member that did not answer
+	silent       string      // the address of the last member that timed out
 }
 
 func newAnswerLimit(least time.Duration) answerLimit { return answerLimit{least: least, limit: least} }
 
 // open opens a stream. It avoids the last member that did not answer, if there is another one.
 func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	// gRPC chooses the members in turn, but other calls may have their turns in between.
+	// The balancer is round-robin, but concurrent calls also advance it, so allow extra attempts.
 	for left := 2 * (len(p.endpoints()) - 1); ; left-- {
 		attempt, cancel := context.WithCancel(ctx)
 		up, err := p.conn.NewStream(attempt, bidi, path, options...)
@@ -59,7 +59,7 @@ func (l *answerLimit) begin(end func()) *time.Timer {
 	return l.timer
 }
 
-// wait starts the limit for the next answer.
+// wait starts the timer for the next answer.
 func (l *answerLimit) wait() {
 	if l.timer != nil {
 		l.since = time.Now()

@@ -17,7 +17,7 @@ const (
 	freshness = time.Second
 	// cacheBytes bounds all answers together, and cachedAnswer a single one.
 	cacheBytes, cachedAnswer = 64 << 20, 1 << 20
-	// keptWrites is how many writes are remembered. An answer from before them is not used.
+	// keptWrites is how many recent writes are recorded. An answer that was last validated before those is not used.
 	keptWrites = 1024
 )
 
@@ -32,7 +32,7 @@ type cache struct {
 	swept   time.Time
 	asked   time.Time // when the last serializable range came
 
-	// writes is a ring: the write with number n is at n%keptWrites. Writes up to forgotten are not in it.
+	// writes is a ring buffer: write n is at n%keptWrites. It holds the writes with forgotten < n <= number.
 	writes            [keptWrites]keyRange
 	number, forgotten uint64
 }
@@ -51,7 +51,7 @@ type cached struct {
 	number uint64
 }
 
-// keyRange is a range of keys as requests have it.
+// keyRange is the key and range end of a request. An empty end means one key, and "\x00" no upper bound.
 type keyRange struct{ key, end []byte }
 
 // overlaps reports whether two ranges may have a key in common.
@@ -70,7 +70,8 @@ func (r keyRange) before(o keyRange) bool {
 
 func newCache() *cache { return &cache{now: time.Now, answers: map[question]*cached{}} }
 
-// ask returns the answer to a question. If there is none, the caller passes asked to store, with the answer of the member.
+// ask returns the cached answer to q. On a miss, answer is nil, and the caller passes asked to store with the member's
+// answer.
 func (c *cache) ask(q question, keys keyRange) (answer raw, asked cached) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,7 +86,7 @@ func (c *cache) ask(q question, keys keyRange) (answer raw, asked cached) {
 	return nil, cached{keys: keys, at: now, number: c.number}
 }
 
-// unchanged reports whether no write since had.number concerns an answer.
+// unchanged reports whether no write after had.number overlaps the answer's keys. If so, it advances had.number.
 func (c *cache) unchanged(had *cached) bool {
 	if had.number < c.forgotten {
 		return false
@@ -129,7 +130,8 @@ func (c *cache) store(q question, asked cached, answer raw) {
 	c.bytes += size
 }
 
-// idle reports whether no serializable range has come for a while. Then requests need not be kept for changed.
+// idle reports whether no serializable range has arrived within freshness. If so, callers need not keep requests to
+// pass to changed.
 func (c *cache) idle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,8 +145,8 @@ func (c *cache) size() int {
 	return len(c.answers)
 }
 
-// changed is called with each request that a member has answered, whatever the answer is: a write
-// that has failed may still be made. A request that was not kept is nil.
+// changed invalidates the answers that a request may have changed. It is called for failed requests too, because a
+// failed write may still be applied. request is nil if it was not kept, which invalidates all answers.
 func (c *cache) changed(path string, request []byte) {
 	if path == rangePath {
 		return
@@ -156,7 +158,7 @@ func (c *cache) changed(path string, request []byte) {
 		c.forgotten = c.number
 	}
 	c.mu.Unlock()
-	if idle { // no answer is in use, and none on its way that store would keep
+	if idle { // all answers, cached or in flight, are too old to be used
 		return
 	}
 	keys := []keyRange{allKeys}

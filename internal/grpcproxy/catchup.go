@@ -13,8 +13,8 @@ import (
 // quiet is the time without a response after which a watcher counts as caught up.
 const quiet = 100 * time.Millisecond
 
-// catchUpLocked lets a watcher read the history on a stream of its own. There the client decides the
-// pace: the member sends no more than the client takes.
+// catchUpLocked lets a watcher read past events on a stream of its own. Flow control on that stream limits the member
+// to the pace of the client.
 func (g *group) catchUpLocked(w *watcher) {
 	ctx, cancel := context.WithCancel(w.stream.ctx)
 	w.cancel = cancel
@@ -24,7 +24,7 @@ func (g *group) catchUpLocked(w *watcher) {
 	})
 }
 
-// routineCatchUp ends when the watcher has caught up, and joins a shared watch, or when it has ended.
+// routineCatchUp runs until the watcher has ended or caught up. A watcher that has caught up joins a shared watch.
 func (w *watcher) routineCatchUp(ctx context.Context) {
 	cs, g := w.stream, w.stream.g
 	if !cs.room(budget / 2) {
@@ -65,8 +65,7 @@ func (w *watcher) routineCatchUp(ctx context.Context) {
 // errCaughtUp is returned by follow if a shared watch can take over.
 var errCaughtUp = errors.New("caught up")
 
-// follow watches on a stream of its own, from the next revision for the client. It returns nil if the watcher has
-// ended, or is parked.
+// follow watches from w.next on a stream of its own. It returns nil if the watcher has ended or is parked.
 func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 	g := w.stream.g
 	ctx, cancel := context.WithCancelCause(outgoing(ctx, g.from))

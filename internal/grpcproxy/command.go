@@ -56,8 +56,8 @@ type settings struct {
 	resolver                            srv.Resolver
 }
 
-// Command returns "etcd grpc-proxy". logger makes the log. ready is called with the listener's address when
-// clients are served. The command runs until its context ends.
+// Command returns "etcd grpc-proxy". logger creates the command's logger. ready is called with the
+// listener's address when clients are served. The command runs until its context ends.
 func Command(logger func(debug bool) (*zap.Logger, error), ready func(net.Addr)) *cobra.Command {
 	s := &settings{resolver: net.DefaultResolver}
 	start := &cobra.Command{
@@ -72,7 +72,7 @@ func Command(logger func(debug bool) (*zap.Logger, error), ready func(net.Addr))
 				return err
 			}
 			defer log.Sync()
-			if len(args) > 0 { // the value of "--auto-tls true", say
+			if len(args) > 0 { // for example "true" in "--auto-tls true"
 				log.Warn("ignoring arguments that are no flags", zap.Strings("arguments", args))
 			}
 			if err := s.run(cmd.Context(), log, ready); err != nil {
@@ -101,7 +101,7 @@ func (s *settings) define(cmd *cobra.Command) {
 	f.StringVar(&s.discoverySRV, "discovery-srv", "", "DNS domain whose SRV records name the endpoints")
 	f.StringVar(&s.discoverySRVName, "discovery-srv-name", "", "service name to query when using DNS discovery")
 	f.BoolVar(&s.insecureDiscovery, "insecure-discovery", false, "accept SRV records of endpoints without TLS")
-	// Upstream's default is 0. Without probes, nothing shows that a member with watches has ceased to answer.
+	// Upstream's default is 0. Without pings, an unresponsive member that only serves watches goes unnoticed.
 	f.DurationVar(&s.dialKeepAliveTime, "dial-keepalive-time", 10*time.Second, "how long a connection to a member may be silent before it is probed (0: it is not)")
 	f.DurationVar(&s.dialKeepAliveTimeout, "dial-keepalive-timeout", 20*time.Second, "how long a member may take to answer a probe")
 	f.BoolVar(&s.permitWithoutStream, "permit-without-stream", false, "probe members also while no call is under way")
@@ -144,7 +144,7 @@ type version struct{ *cert.Version }
 // Type implements pflag.Value.
 func (version) Type() string { return "string" }
 
-// check refuses settings that exclude each other.
+// check rejects invalid values and combinations of flags.
 func (s *settings) check() error {
 	switch {
 	case s.resolverPrefix != "" && s.resolverTTL < 1:
@@ -199,7 +199,7 @@ func (s *settings) run(ctx context.Context, logger *zap.Logger, ready func(net.A
 	}
 	streams := s.maxConcurrentStreams
 	if streams == math.MaxUint32 {
-		streams = 0 // the engine's own bound
+		streams = 0 // use the default limit of package rpc
 	}
 	p, err := New(Config{
 		Endpoints: endpoints, MemberTLS: memberTLS,

@@ -28,7 +28,7 @@ func newCounts() *counts {
 	}
 }
 
-// register adds the families that depend on the rest of the proxy.
+// register registers all metrics, including those that read the state of p.
 func (c *counts) register(p *Proxy) {
 	c.registry.MustRegister(c.hits, c.misses, c.watchers, c.events,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "etcd_grpc_proxy_cache_keys_total", Help: "Answers in the cache."}, func() float64 { return float64(p.cache.size()) }),

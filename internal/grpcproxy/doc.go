@@ -10,15 +10,14 @@
 //
 // # Rights
 //
-// Answers are shared within one identity only: the token, the client certificate, and the other
-// metadata by which a member judges a call. Two users never share an answer, even if both may read
-// the same keys: the member cancels a watch, or refuses a call, when the rights of its user end,
-// and it can only do so for the user that it knows. The proxy has no copy of users and roles that
-// could be wrong.
+// Answers are shared within one identity only: the token, the client certificate, and the other metadata by
+// which a member authorizes a call. Two users never share an answer, even if both may read the same keys.
+// When a user loses a permission, the member cancels the watch or refuses the call, but it can only check the
+// user that made the request. The proxy keeps no copy of users and roles, which could be stale.
 //
-// Members do not take the common name in the proxy's own certificate for the user of a call (nameless in
+// Members do not authenticate a call by the common name of the proxy's own certificate (see nameless in
 // upstream.go).
 //
-// Within an identity each new watcher is still created at the member before it joins a shared watch.
-// So a token that has ended is refused.
+// Within an identity each new watcher is still created at the member before it joins a shared watch, so an
+// expired token is refused.
 package grpcproxy

@@ -18,7 +18,8 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// The reason with which the proxy itself refuses a watch, and the ID in such a response.
+// reasonDuplicate is the cancel reason for a duplicate watch ID. refusedID is the watch ID in refusals, and in answers
+// to progress requests.
 const (
 	reasonDuplicate = "mvcc: duplicate watch ID provided on the WatchStream"
 	refusedID       = -1
@@ -42,11 +43,11 @@ type kind struct {
 type group struct {
 	p      *Proxy
 	from   *origin
-	users  int // streams of clients; guarded by watches.mu
+	users  int // number of client streams; guarded by watches.mu
 	ctx    context.Context
 	cancel context.CancelFunc
 	out    *sender
-	start  sync.Once // of routineShared
+	start  sync.Once // starts routineShared
 
 	mu struct {
 		sync.Mutex
@@ -55,17 +56,17 @@ type group struct {
 
 		lastID   int64
 		byID     map[int64]*shared
-		shared   map[interest][]*shared // those that were created
-		creating []*shared              // in the order of the requests, which is that of the answers
-		// gathering has watchers that wait for the next request of their kind. The answer to an earlier request may be older than
-		// their own request.
+		shared   map[interest][]*shared // watches that the member has created
+		creating []*shared              // pending create requests, oldest first; the member answers in this order
+		// busy has the pending create request of each kind. gathering collects watchers for the next one. They cannot join
+		// the pending request, because its revision may predate their own requests.
 		busy, gathering map[kind]*shared
 
 		header   header
 		touched  []*clientStream
 		buffer   []byte
 		asking   *time.Timer // sends requests for progress again
-		creation answerLimit // of the stream to the member: for a watch to be created
+		creation answerLimit // the timeout for create requests on the shared stream
 	}
 }
 
@@ -119,7 +120,7 @@ func (g *group) end(why error) {
 	}
 }
 
-// create begins a watcher.
+// create handles a client's request to create a watcher.
 func (g *group) create(cs *clientStream, r *etcdserverpb.WatchCreateRequest) {
 	g.mu.Lock()
 	defer g.unlock()
@@ -183,20 +184,20 @@ func (g *group) cancelWatcher(cs *clientStream, id int64) {
 	}
 }
 
-// headerLocked returns the header of an answer that no member has given.
+// headerLocked returns the header for a response that the proxy generates itself.
 func (g *group) headerLocked() header {
 	h := g.mu.header
 	h.revision = max(h.revision, g.p.seen.Load())
 	return h
 }
 
-// pushLocked sends a response even if much waits in the stream. The client's requests bound the number of
-// such responses.
+// pushLocked sends a response regardless of the stream's backlog. The client's requests bound the number of such
+// responses.
 func (g *group) pushLocked(cs *clientStream, id int64, r *response) {
 	g.offerLocked(cs, id, r.body(), 1<<62)
 }
 
-// offerLocked sends a response if no more than budget bytes wait in the stream with it.
+// offerLocked queues a response if the stream has room within budget (see rpc.Stream.Offer), and reports success.
 func (g *group) offerLocked(cs *clientStream, id int64, body []byte, budget int) bool {
 	g.mu.buffer = framed(g.mu.buffer, id, body)
 	ok := cs.rpc.Offer(g.mu.buffer, 1, budget)
@@ -213,9 +214,9 @@ func (g *group) offerLocked(cs *clientStream, id int64, body []byte, budget int)
 // keptBuffer is the size of the largest buffer that is used again.
 const keptBuffer = 1 << 20
 
-// announceLocked answers the client's request for a watcher, unless that was done. Clients expect the answers in the
-// order of their requests. So the watcher may have to wait for earlier ones; answerLocked then calls enterLocked again.
-// announceLocked returns false if the watcher waits or has ended.
+// announceLocked sends the created response of a watcher, unless it was sent already. Clients expect these responses in
+// the order of their requests, so the watcher may be parked behind earlier ones. answerLocked later resumes it with
+// enterLocked. announceLocked returns false if the watcher is parked or has ended.
 func (g *group) announceLocked(w *watcher, h header) bool {
 	if w.gone || w.announced {
 		return !w.gone
@@ -291,8 +292,7 @@ func (g *group) askProgress(cs *clientStream) {
 	}
 }
 
-// progressAgain is when a request for progress is repeated. A member does not answer one while a watcher
-// lags.
+// progressAgain is the delay before a progress request is repeated. A member does not answer one while a watcher lags.
 const progressAgain = 200 * time.Millisecond
 
 // progressLocked asks the member for progress if a stream waits for that.
@@ -315,7 +315,7 @@ func (g *group) progressLocked(cs *clientStream) {
 	}
 }
 
-// begins returns the highest revision from which one of the watchers was requested, or has begun.
+// begins returns the highest watcher.next of the stream's watchers.
 func (cs *clientStream) begins() (revision int64) {
 	for _, w := range cs.watchers {
 		revision = max(revision, w.next)
@@ -323,15 +323,15 @@ func (cs *clientStream) begins() (revision int64) {
 	return revision
 }
 
-// progressedLocked passes an answer of the member on to the streams that wait for one. A stream with a watcher that begins
-// later gets none, as from a member of upstream's etcd.
+// progressedLocked forwards a progress response to the streams that wait for one. As in upstream's etcd, a stream gets
+// none if one of its watchers starts at a future revision.
 func (g *group) progressedLocked(r *response) {
 	for cs := range g.mu.streams {
 		switch {
 		case !cs.asked || cs.apart > 0:
 		case r.header.revision < max(cs.askedAt, min(cs.begins()-1, g.p.seen.Load())):
-			// It was given to an earlier request, or by a member that lags. The request is repeated after progressAgain.
-		case cs.begins() > r.header.revision+1: // the client would continue there, and so too early
+			// The response answers an earlier request, or the member lags. The request is repeated after progressAgain.
+		case cs.begins() > r.header.revision+1: // the client would resume from this revision, before its start revision
 			cs.asked = false
 		default:
 			cs.asked = false
@@ -369,15 +369,15 @@ func createRequest(i interest, id, start int64, notify bool) raw {
 func cancelRequest(id int64) raw { return union(2, appendUint(nil, 1, uint64(id))) }
 func progressRequest() raw       { return union(3, nil) }
 
-// union returns a WatchRequest.
+// union encodes a WatchRequest with b as the oneof field of this number.
 func union(number protowire.Number, b []byte) raw {
 	return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), b)
 }
 
-// The time between two attempts to open a stream of watches doubles from the first to the last of these.
+// The backoff between two attempts to open a watch stream doubles from firstPause up to lastPause.
 const firstPause, lastPause = 25 * time.Millisecond, time.Second
 
-// routineShared keeps the shared stream, until the group ends.
+// routineShared runs the shared stream, and reopens it after transient errors, until the group ends.
 func (g *group) routineShared() {
 	leaderless := false
 	for pause := firstPause; g.ctx.Err() == nil; pause = min(2*pause, lastPause) {

@@ -24,9 +24,9 @@ type identity struct {
 // origin is the client of a call.
 type origin struct {
 	identity identity
-	metadata metadata.MD // for the member; it is not changed
+	metadata metadata.MD // forwarded to the member; read-only
 	block    []byte      // the encoded headers for the member; set by originOfCall only
-	led      []byte      // the same, but a member refuses the call if it has no leader; nil if there is one member
+	led      []byte      // block with the hasleader header, which requires a leader; nil with one endpoint
 }
 
 func originOf(conn *rpc.Conn, all each) *origin {

@@ -39,7 +39,7 @@ func newRenewals(p *Proxy) *renewals {
 	return r
 }
 
-// mostAtOnce is how many renewals of a client's stream are on their way at once.
+// mostAtOnce bounds the renewals in flight for one client stream.
 const mostAtOnce = 1024
 
 // serve serves a client's stream. It renews the leases of all requests that have arrived, and answers in their order.
@@ -56,7 +56,7 @@ func (rs *renewals) serve(ctx context.Context, s *rpc.Stream) error {
 		for len(all) == 0 || len(all) < mostAtOnce && s.Ready() {
 			request, err := s.Recv()
 			if errors.Is(err, io.EOF) && len(all) > 0 {
-				break // the next turn returns it again
+				break // the next Recv returns io.EOF again
 			}
 			if errors.Is(err, io.EOF) {
 				return rs.reason()
@@ -111,7 +111,7 @@ func (rs *renewals) end() {
 	}
 }
 
-// reason returns the error of a stream without further requests: nil if the client has ended its half.
+// reason returns the result of a stream after io.EOF: errs.Stopped if the proxy is closing, and otherwise nil.
 func (rs *renewals) reason() error {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -149,7 +149,7 @@ func (rs *renewals) leave(who identity, r *renewer) {
 // renewer has the stream on which the leases of an identity are renewed.
 type renewer struct {
 	p      *Proxy
-	users  int // streams of clients; guarded by renewals.mu
+	users  int // number of client streams; guarded by renewals.mu
 	ctx    context.Context
 	cancel context.CancelFunc
 	out    *sender
@@ -157,12 +157,12 @@ type renewer struct {
 	mu struct {
 		sync.Mutex
 		leases  map[int64]*turns
-		renewal answerLimit // of the stream to the member: for a lease to be renewed
+		renewal answerLimit // the timeout for renewals on the shared stream
 	}
 }
 
-// turns are the renewals of a lease. Those in sent are on their way together. The others must wait for
-// the next one: a renewal that was sent before their request may arrive too early for them.
+// turns has the pending renewals of a lease. Those in sent share the request in flight. Those in next arrived later and
+// need a new request, because the member may have restarted the TTL before they arrived.
 type turns struct{ sent, next []*renewal }
 
 // renewal is one request of a client.
@@ -233,7 +233,8 @@ func (r *renewer) routineRenew() {
 		}
 		r.mu.Lock()
 		r.out.take()
-		// The next stream is to another member. If that does not answer either, one of the leases may be the reason.
+		// After a first timeout, resend the renewals to another member. After a second, one lease may be the cause, so retry
+		// each alone.
 		moves := errors.Is(err, errSilent) && r.mu.renewal.limit == renewPatience
 		if errors.Is(err, errSilent) {
 			r.mu.renewal.exceeded()
@@ -313,7 +314,7 @@ func (r *renewer) alone(ctx context.Context, id int64) (answer raw, err error) {
 	md, _ := metadata.FromOutgoingContext(r.ctx)
 	ctx = metadata.NewOutgoingContext(ctx, md)
 	for l := newAnswerLimit(renewPatience); ; l.exceeded() {
-		attempt, cancel := context.WithCancel(ctx) // a member would end a call with a deadline itself, and a little earlier
+		attempt, cancel := context.WithCancel(ctx) // no deadline: the member would enforce it, slightly before the timer fires
 		silent := l.begin(cancel)
 		l.wait()
 		answer, err = r.renewAt(attempt, id, &l)

@@ -14,7 +14,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// leasedCalls has the requests of the calls that Config.Leased makes.
+// leasedCalls has a request constructor for each method that goes through Config.Leased.
 var leasedCalls = map[string]func() message{
 	rangePath:                      func() message { return &etcdserverpb.RangeRequest{} },
 	"/etcdserverpb.KV/Put":         func() message { return &etcdserverpb.PutRequest{} },
@@ -22,11 +22,12 @@ var leasedCalls = map[string]func() message{
 	"/etcdserverpb.KV/Txn":         func() message { return &etcdserverpb.TxnRequest{} },
 }
 
-// leasingOverhead is how much larger a request becomes with the conditions about leasing keys.
+// leasingOverhead is the allowance, in bytes, for the leasing key comparisons that are added to a request.
 const leasingOverhead = 64 << 10
 
-// isLeased reports whether a call goes through Config.Leased. Calls with a token do not: the cache cannot judge
-// the rights of users. It is empty while the cluster has authentication, because its own calls have no user.
+// isLeased reports whether a call goes through Config.Leased. Calls with a token do not, because the cache
+// cannot check permissions. With authentication enabled the cache stays empty, because its own calls have no
+// user.
 func (p *Proxy) isLeased(path string, md metadata.MD) bool {
 	return p.config.Leased != nil && leasedCalls[path] != nil && len(md["token"]) == 0 && len(md["authorization"]) == 0
 }
@@ -52,7 +53,7 @@ func (p *Proxy) execute(ctx context.Context, path string, request []byte) (raw, 
 	return answer.(message).MarshalVT()
 }
 
-// namelessCalls returns options that add nameless to all calls of a connection.
+// namelessCalls returns options that add the metadata key nameless to all calls of a connection.
 func namelessCalls() []grpc.DialOption {
 	without := func(ctx context.Context) context.Context {
 		return metadata.AppendToOutgoingContext(ctx, nameless, "application/grpc")

@@ -30,12 +30,12 @@ func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// Name implements encoding.CodecV2. Without a name the content type is the plain one.
+// Name implements encoding.CodecV2. The empty name keeps the content type "application/grpc".
 func (codec) Name() string { return "" }
 
-// fields calls f for each field of a message until f returns false. value is that of a varint,
-// and bytes that of a length-delimited field. whole is the field as it stands in the message. It
-// returns false if the message is malformed.
+// fields calls f for each field of a message until f returns false. value is set for a varint, and
+// bytes for a length-delimited field. whole is the encoded field with its tag. fields returns false
+// if the message is malformed.
 func fields(message []byte, f func(number protowire.Number, value uint64, bytes, whole []byte) bool) bool {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)

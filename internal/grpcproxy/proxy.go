@@ -26,8 +26,8 @@ import (
 type Config struct {
 	// Endpoints are the members: host:port or URLs. All use TLS, or none does.
 	Endpoints []string
-	// MemberTLS returns the configuration of the next connection to a member. If it is set,
-	// endpoints without a scheme use TLS. Nil: that of the system.
+	// MemberTLS returns the configuration of the next connection to a member. If it is set, endpoints without a scheme use
+	// TLS. If it is nil, TLS endpoints are verified with the system's CAs.
 	MemberTLS func() *tls.Config
 	// KeepAliveTime is how long a connection to a member may be silent before it is probed. 0 disables the probes.
 	KeepAliveTime, KeepAliveTimeout time.Duration
@@ -39,14 +39,14 @@ type Config struct {
 	Namespace string
 	// Ordered ensures that serializable reads never return a revision below an earlier one.
 	Ordered bool
-	// Leased, if set, is a client of Leasing. It makes the calls about keys for clients without a token.
+	// Leased, if set, is a client returned by client.Client.Leasing. It makes the KV calls of clients without a token.
 	Leased *client.Client
 	// Roster, if it is set and has an address, answers MemberList in place of a member.
 	Roster *Roster
 
-	// Limits are those of clients. MaxMessage is MaxSendBytes.
+	// Limits apply to client connections. Limits.MaxMessage is overridden by MaxSendBytes.
 	Limits rpc.Limits
-	// Profiles has the profiles of the process served under /debug/pprof/.
+	// Profiles enables the pprof handlers under /debug/pprof/.
 	Profiles bool
 	// LogCalls logs each call at the level debug.
 	LogCalls bool
@@ -65,7 +65,7 @@ type Proxy struct {
 	server   *rpc.Server
 	ctx      context.Context // ends with Close
 	cancel   context.CancelFunc
-	tasks    sync.WaitGroup // of calls, watches and renewals
+	tasks    sync.WaitGroup // goroutines of calls, watches and renewals
 	closing  sync.Once
 	closeErr error
 
@@ -202,7 +202,7 @@ func (p *Proxy) methods() []rpc.Method {
 	return all
 }
 
-// The methods that the proxy does not only pass on.
+// The methods that have their own handlers instead of being relayed.
 const (
 	rangePath      = "/etcdserverpb.KV/Range"
 	memberListPath = "/etcdserverpb.Cluster/MemberList"
@@ -220,7 +220,7 @@ func (p *Proxy) sawRevision(revision int64) {
 	}
 }
 
-// logCalls returns a function that logs ended calls and never waits. Calls are left out if the log is slower.
+// logCalls returns a function that logs ended calls without blocking. It drops entries if the logger falls behind.
 func (p *Proxy) logCalls() func(rpc.EndedCall) {
 	calls := make(chan rpc.EndedCall, 1024)
 	p.tasks.Go(func() {

@@ -27,8 +27,8 @@ func (p *Proxy) relay(c *rpc.Call) {
 	}
 }
 
-// quick has the methods that members answer soon, or not at all. If a client cancels such a call, the member need not
-// cancel it.
+// quick has the methods that do not block for long at a healthy member. A client's cancellation of such a call need not
+// be forwarded.
 var quick = map[string]bool{
 	rangePath:                             true,
 	"/etcdserverpb.KV/Put":                true,
@@ -39,20 +39,20 @@ var quick = map[string]bool{
 	"/etcdserverpb.Lease/LeaseTimeToLive": true,
 }
 
-// passing is a call that is on its way over p.express.
+// passing is a call in flight over p.express.
 type passing struct {
 	p       *Proxy
 	call    *rpc.Call
-	request []byte // as the member gets it; nil if it is not needed any more
+	request []byte // with the namespace applied; nil unless a retry or the cache may need it
 	held    int64
 	keep    func(answer raw)
-	led     bool // the member refuses it if it has no leader
-	refused int  // how often a member has done so
+	led     bool // the call was sent with the hasleader header
+	refused int  // number of refusals for lack of a leader
 }
 
-// send passes a call on to a member over p.express, without a goroutine of its own. The request is sent when all received frames
-// of the client's connection have been handled. keep, if set, is called with the answer. It returns false if the call must go
-// another way.
+// send passes a call on to a member over p.express, without a goroutine of its own. The request is sent when all
+// received frames of the client's connection have been handled. keep, if set, is called with the answer. send returns
+// false if the caller must use ask instead.
 func (p *Proxy) send(c *rpc.Call, keep func(answer raw)) bool {
 	if !quick[c.Path()] || p.isLeased(c.Path(), p.originOfCall(c).metadata) {
 		return false
@@ -69,9 +69,10 @@ func (p *Proxy) send(c *rpc.Call, keep func(answer raw)) bool {
 	return one.send(request)
 }
 
-// send sends a request. A member that is cut off from the others would keep it until it times out, so the member has to
-// refuse it if it has no leader. Answered then sends it to the next member. This does not apply to serializable ranges, and
-// not after many refusals: then no member has a leader.
+// send queues the request on p.express and reports whether it was accepted. With several endpoints the request requires
+// a leader, because a partitioned member would hold it until it times out. After a refusal, Answered sends it to the
+// next member. No leader is required for serializable ranges, or after so many refusals that no member seems to have
+// one.
 func (one *passing) send(request []byte) bool {
 	p, from := one.p, one.p.originOfCall(one.call)
 	block := from.block
@@ -111,8 +112,8 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 	b.Reply(one.call, out)
 }
 
-// ReserveReply implements caller.Answerer. If the client does not read the answers that it has, a range is given up, and
-// repeated when there is room. Other calls cannot be repeated, and their answers are seldom large.
+// ReserveReply implements caller.Answerer. If the client has too many unread answers, a range is canceled, and retried
+// when there is room. Other calls cannot be retried, and their answers are seldom large.
 func (one *passing) ReserveReply(size int) bool {
 	if one.call.Path() != rangePath || one.call.ReserveReply(size, func() { go one.again() }) {
 		return true
@@ -208,7 +209,7 @@ func (p *Proxy) relayStream(ctx context.Context, s *rpc.Stream) error {
 	return err
 }
 
-// passRequests passes messages to the member, until the client ends its half.
+// passRequests passes messages to the member until the client half-closes the stream.
 func (p *Proxy) passRequests(s *rpc.Stream, up grpc.ClientStream) error {
 	for {
 		request, err := s.Recv()
@@ -222,7 +223,7 @@ func (p *Proxy) passRequests(s *rpc.Stream, up grpc.ClientStream) error {
 			return err
 		}
 		if err := up.SendMsg(raw(request)); err != nil {
-			return nil // the reason comes with the answers
+			return nil // passAnswers receives the stream's error
 		}
 	}
 }

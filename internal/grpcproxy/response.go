@@ -27,7 +27,7 @@ type response struct {
 	created, canceled bool
 	compacted         int64
 	reason            string
-	fragment          bool // more of the same events follow
+	fragment          bool // more fragments of this response follow
 	events            []event
 }
 
@@ -37,8 +37,8 @@ type event struct {
 	revision int64
 }
 
-// parseResponse reads a response. Its events refer to the bytes of message, unless their keys are in a
-// space.
+// parseResponse decodes a WatchResponse. Its events alias message, unless a namespace has to be
+// removed from their keys.
 func parseResponse(message []byte, s space) (r response, ok bool) {
 	ok = fields(message, func(number protowire.Number, value uint64, bytes, whole []byte) bool {
 		switch number {
@@ -85,7 +85,7 @@ func revisionOfEvent(e []byte) (revision int64) {
 	return revision
 }
 
-// renamed returns the field of an event, with the names that its keys have outside of the space.
+// renamed returns the encoded field of an event, with the namespace removed from its keys.
 func (s space) renamed(encoded, whole []byte) []byte {
 	out, err := changed(encoded, &mvccpb.Event{}, s.fromEvent)
 	if err != nil {
@@ -107,7 +107,7 @@ func (r *response) from(revision int64) response {
 	return cut
 }
 
-// body returns the response without its id.
+// body encodes the response without its watch ID.
 func (r *response) body() []byte {
 	b := r.header.append(nil)
 	for _, f := range [...]struct {
@@ -128,7 +128,7 @@ func (r *response) body() []byte {
 	return b
 }
 
-// framed returns a response for the watcher with an id, behind the prefix that gRPC gives a message.
+// framed overwrites buffer with a complete gRPC message: the 5-byte prefix, the watch ID, and body.
 func framed(buffer []byte, id int64, body []byte) []byte {
 	b := append(buffer[:0], 0, 0, 0, 0, 0)
 	b = appendUint(b, fieldID, uint64(id))

@@ -44,7 +44,7 @@ type registered struct {
 	Metadata string
 }
 
-// metadata is the JSON in registered.Metadata.
+// proxyMetadata is the JSON in registered.Metadata.
 type proxyMetadata struct {
 	Name string `json:"name"`
 }
@@ -159,7 +159,7 @@ func (r *Roster) members() []*etcdserverpb.Member {
 	var all []*etcdserverpb.Member
 	for _, one := range r.mu.proxies {
 		var meta proxyMetadata
-		json.Unmarshal([]byte(one.Metadata), &meta) // a name is not needed
+		json.Unmarshal([]byte(one.Metadata), &meta) // after an error, the name stays empty
 		all = append(all, &etcdserverpb.Member{Name: meta.Name, ClientURLs: []string{one.Addr}})
 	}
 	slices.SortFunc(all, func(a, b *etcdserverpb.Member) int { return cmp.Compare(a.ClientURLs[0], b.ClientURLs[0]) })

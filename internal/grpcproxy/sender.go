@@ -7,12 +7,11 @@ import (
 	"google.golang.org/grpc"
 )
 
-// sender is a queue of messages for a stream to a member. So a goroutine that holds a lock does not wait until the member
-// takes a message.
+// sender queues messages for a stream to a member, so that a goroutine that holds a lock never blocks on the stream.
 type sender struct {
 	mu    sync.Mutex
 	queue []raw
-	wake  chan struct{} // has an element if the queue may have some
+	wake  chan struct{} // signaled when a message was queued
 }
 
 func newSender() *sender { return &sender{wake: make(chan struct{}, 1)} }
@@ -37,8 +36,7 @@ func (s *sender) take() []raw {
 	return all
 }
 
-// run sends the messages until ctx ends or the stream does. The error of a stream comes with its
-// answers.
+// run sends the queued messages until ctx or the stream ends. The receiver gets the stream's error from RecvMsg.
 func (s *sender) run(ctx context.Context, up grpc.ClientStream) {
 	for {
 		for _, m := range s.take() {

@@ -15,27 +15,26 @@ import (
 
 // shared is a watch at the member with any number of watchers. It is guarded by group.mu.
 //
-// Several watches of one interest may exist for a while: a watcher can only join one that has not
-// handed out an event that the watcher needs. When two of them have handed out the same event, they
-// become one.
+// Several watches of one interest may exist for a while, because a watcher cannot join a watch that has already
+// delivered an event that it needs. Two watches are merged when their last delivered event is the same.
 type shared struct {
 	kind
 	id      int64
-	start   int64 // where it began; 0: at its creation
+	start   int64 // the start revision; 0 for the current one
 	created bool
 	dead    bool // it was cancelled, and the member has not confirmed that
 
-	last    int64 // the last event that was handed out; before the first, the revision before it begins
-	reached int64 // all events up to this revision were handed out: last, or that of a progress response
+	last    int64 // the revision of the last delivered event; initially the start revision minus 1
+	reached int64 // all events up to this revision were delivered; progress responses raise it, too
 	events  bool  // last is the revision of an event
-	partial bool  // more of the last events follows
+	partial bool  // the last response was a fragment, and more follow
 
-	gathered []*watcher // until it is created
+	gathered []*watcher // watchers that wait for the member to create the watch
 	watchers []*watcher
 }
 
-// gatherLocked adds a watcher to the next request of its kind. When the member has allowed that, the watcher joins a
-// shared watch.
+// gatherLocked adds a watcher to the next create request of its kind. When the member has accepted the request, the
+// watcher joins a shared watch.
 func (g *group) gatherLocked(w *watcher) {
 	k := kind{w.interest, w.next == 0}
 	next := g.mu.gathering[k]
@@ -47,8 +46,7 @@ func (g *group) gatherLocked(w *watcher) {
 	g.requestLocked(k)
 }
 
-// requestLocked creates a watch for the watchers that were gathered, unless the answer to an earlier
-// request of the same kind is due.
+// requestLocked sends a create request for the gathered watchers, unless a request of the same kind is still pending.
 func (g *group) requestLocked(k kind) {
 	sh := g.mu.gathering[k]
 	if sh == nil || g.mu.busy[k] != nil {
@@ -103,7 +101,7 @@ func (g *group) attachLocked(w *watcher, sh *shared) {
 	g.progressLocked(w.stream)
 }
 
-// detachLocked takes a watcher out of its watch, which ends with the last one.
+// detachLocked removes a watcher from its shared watch, and cancels the watch if no watcher is left.
 func (g *group) detachLocked(w *watcher) {
 	sh := w.shared
 	end := len(sh.watchers) - 1
@@ -118,14 +116,14 @@ func (g *group) detachLocked(w *watcher) {
 	}
 }
 
-// leaderlessTime limits a shared stream for which a member needs no leader.
+// leaderlessTime is the lifetime of a shared stream that was opened without requiring a leader.
 const leaderlessTime = 10 * time.Second
 
 // follow opens the shared stream, creates the watches anew, and hands out their responses.
 //
-// A member that is cut off from the others delivers no events. If there are several members, each therefore has to end
-// the stream when it has no leader. leaderless is set if no member has had one for a while. The stream then delivers
-// at least the history.
+// A partitioned member delivers no events. With several endpoints the stream therefore requires a leader, so that such
+// a member ends it. leaderless lifts that requirement when no member has had a leader for a while. The stream then
+// delivers at least past events.
 func (g *group) follow(leaderless bool) error {
 	ctx, end := context.WithCancelCause(g.ctx)
 	cancel := func() { end(nil) }
@@ -171,11 +169,11 @@ func (g *group) follow(leaderless bool) error {
 	}
 }
 
-// errBroken is the error of a client's stream that has received a part of some events, and cannot get
-// the rest. The client begins again behind the events that it has.
+// errBroken ends a client's stream if a fragmented response cannot be completed, or if the member refuses to resume a
+// watch. The client then resumes after the last events that it has.
 var errBroken = status.Error(codes.Unavailable, "etcdserver: a watch was interrupted")
 
-// resume creates all watches on a new stream, each behind the events that were handed out.
+// resume creates all watches on a new stream. Each starts after the last revision that it has delivered.
 func (g *group) resume() {
 	g.mu.Lock()
 	defer g.unlock()
@@ -262,8 +260,8 @@ func (g *group) receive(r *response) error {
 	return nil
 }
 
-// canceledLocked ends a watcher whose watch the member has canceled. If the events that it needs were not compacted, it
-// gets another watch: the first one began earlier, for another watcher.
+// canceledLocked ends a watcher after the member has canceled its shared watch. If the cause is a compaction of
+// revisions that only other watchers needed, the watcher moves to another watch instead.
 func (g *group) canceledLocked(w *watcher, r *response) {
 	next := max(w.next, w.shared.reached+1)
 	if r.compacted == 0 || next < r.compacted || w.open {
@@ -281,7 +279,7 @@ func (g *group) refusedLocked(sh *shared, r *response) {
 	sh.dead = true
 	g.forgetLocked(sh)
 	for _, w := range sh.gathered {
-		if w.announced { // it was allowed before, and its client can show another token
+		if w.announced { // it was accepted before, so let the client reconnect, possibly with a new token
 			w.stream.end(errBroken)
 		} else {
 			g.endLocked(w, r)
@@ -328,7 +326,8 @@ func (g *group) createdLocked(sh *shared, r *response) {
 	}
 }
 
-// serves reports whether a watcher that the member has created at a revision gets all of its events from the watch.
+// serves reports whether sh can still deliver all events that w needs. created is the revision at which the member
+// accepted w.
 func (sh *shared) serves(w *watcher, created int64) bool {
 	if w.next > 0 {
 		return sh.last < w.next
@@ -351,7 +350,7 @@ func (g *group) handOutLocked(sh *shared, r *response) {
 			own = cut.body()
 		}
 		room := budget
-		if w.open { // its client has got a part of these events
+		if w.open { // the client has earlier fragments, so it must get the rest
 			room = 1 << 62
 		}
 		if !g.offerLocked(w.stream, w.id, own, room) {

@@ -12,16 +12,16 @@ import (
 	"etcd.alt/api/mvccpb"
 )
 
-// message is a message of the API that can be changed.
+// message is an API message that can be decoded and encoded again.
 type message interface {
 	UnmarshalVT([]byte) error
 	MarshalVT() ([]byte, error)
 }
 
-// space is a part of the keys that clients see as the whole. The empty space is the whole.
+// space is a namespace: a key prefix that clients see as the whole keyspace. It is empty for none.
 type space string
 
-// inward returns the request as the member gets it.
+// inward returns the request with the namespace prepended to its keys.
 func (p *Proxy) inward(path string, request []byte) ([]byte, error) {
 	s := space(p.config.Namespace)
 	if s == "" {
@@ -52,7 +52,7 @@ func (p *Proxy) inward(path string, request []byte) ([]byte, error) {
 	return request, nil
 }
 
-// outward returns the answer as the client gets it.
+// outward returns the answer with the namespace removed from its keys.
 func (p *Proxy) outward(path string, answer raw) (raw, error) {
 	s := space(p.config.Namespace)
 	if s == "" {
@@ -94,14 +94,14 @@ func changed[M message](encoded []byte, m M, change func(M)) ([]byte, error) {
 	return m.MarshalVT()
 }
 
-// inside returns the member's name of a client's key.
+// inside prepends the namespace to a key.
 func (s space) inside(key []byte) []byte { return append([]byte(s), key...) }
 
-// outside returns the client's name of a member's key.
+// outside removes the namespace from a key.
 func (s space) outside(key []byte) []byte { return bytes.TrimPrefix(key, []byte(s)) }
 
-// interval returns the member's range of a client's range. An empty key is an error that the member
-// reports. The range for it is empty, so that it never covers keys outside of the space.
+// interval maps a client's key range into the namespace. For an empty key it returns an empty
+// range, which the member rejects. So the result never covers keys outside the namespace.
 func (s space) interval(key, end []byte) (from, to []byte) {
 	switch {
 	case len(key) == 0:
@@ -114,7 +114,7 @@ func (s space) interval(key, end []byte) (from, to []byte) {
 	return s.inside(key), s.inside(end)
 }
 
-// end returns the first key behind the space; "\x00", which is no bound, if there is none.
+// end returns the first key after the namespace, or "\x00" (no upper bound) if there is none.
 func (s space) end() []byte {
 	end := []byte(s)
 	for i := len(end) - 1; i >= 0; i-- {
@@ -156,7 +156,7 @@ func (s space) toTxn(r *etcdserverpb.TxnRequest) {
 	}
 }
 
-// strip replaces the names of keys by those that clients use.
+// strip removes the namespace from the keys of kvs.
 func (s space) strip(kvs ...*mvccpb.KeyValue) {
 	for _, kv := range kvs {
 		if kv != nil {

@@ -21,8 +21,8 @@ import (
 	"etcd.alt/internal/cert"
 )
 
-// patience is how long a call waits for a connection to a member before it fails with
-// Unavailable. A member that is restarted is away for less.
+// patience is how long a call waits for a connection to a member before it fails with Unavailable. It is long enough
+// for a member to restart.
 const patience = 5 * time.Second
 
 // reconnect is the time between attempts to reach a member.
@@ -31,7 +31,7 @@ var reconnect = backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6
 // endpoint is a member's address, as grpc-go dials it.
 type endpoint struct {
 	address string // host:port or unix:PATH
-	name    string // that its certificate must be valid for
+	name    string // the name that the member's certificate must be valid for
 	secure  bool
 }
 
@@ -78,7 +78,7 @@ func parseEndpoints(texts []string, secure bool) ([]endpoint, error) {
 	return all, nil
 }
 
-// state returns the state in which a resolver reports endpoints.
+// state converts endpoints to a resolver.State.
 func state(endpoints []endpoint) resolver.State {
 	var s resolver.State
 	for _, e := range endpoints {
@@ -121,8 +121,8 @@ func dial(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, 
 	return conn, r, nil
 }
 
-// await returns when a member is connected. If none is within patience, the next call fails with
-// the reason.
+// await blocks until a member is connected, for at most patience. After a timeout, the next call fails with the
+// connection error.
 func await(ctx context.Context, conn *grpc.ClientConn) {
 	state := conn.GetState()
 	if state == connectivity.Ready {
@@ -140,15 +140,15 @@ func await(ctx context.Context, conn *grpc.ClientConn) {
 	}
 }
 
-// each is EachMetadata of a call or a stream.
+// each is the type of the EachMetadata method of rpc.Call and rpc.Stream.
 type each func(f func(key, value string) bool)
 
-// nameless is metadata with which a member does not take the common name of the certificate for the user. Members know
-// it from the calls of upstream's JSON gateway. Without it, clients without a token would have the rights of the proxy.
+// nameless is a metadata key that stops a member from using the certificate's common name as the user. Upstream's JSON
+// gateway sends the same key. Without it, clients without a token would have the permissions of the proxy.
 const nameless = "grpcgateway-accept"
 
-// metadataOf returns the metadata of a call that is passed on to the member: nameless, and all that does not belong to the
-// connection.
+// metadataOf returns the metadata to forward to the member: the client's headers without the transport headers, plus
+// the key nameless.
 func metadataOf(all each) metadata.MD {
 	md := metadata.MD{nameless: {"application/grpc"}}
 	all(func(key, value string) bool {
@@ -166,7 +166,7 @@ func metadataOf(all each) metadata.MD {
 	return md
 }
 
-// passed reports whether a header of a client is for the member, too.
+// passed reports whether a client's header is forwarded to the member.
 func passed(key string) bool {
 	switch key {
 	case "content-type", "te", "user-agent", "host", "content-length", "connection", "accept-encoding":

@@ -80,9 +80,9 @@ func (ws *watches) forgetLocked(g *group) {
 }
 
 const (
-	// budget limits the bytes of events that wait in a client's stream. Above it its watchers lag.
-	// controlBytes is a further limit, for answers to the client's requests. Above both, no
-	// request is read.
+	// budget limits the bytes of events queued on a client's stream. Above it the stream's watchers lag.
+	// controlBytes is extra room for answers to the client's requests. Above the sum, no request is
+	// read.
 	budget, controlBytes = 256 << 10, 64 << 10
 	// mostCatchUps is how many watchers of a client's stream catch up at once. Each has a stream of
 	// its own to the member.
@@ -103,10 +103,10 @@ type clientStream struct {
 	watchers map[int64]*watcher
 	nextID   int64
 	order    []*watcher // those without an answer to their request, in the order of the requests
-	apart    int        // watchers that have no part in a shared watch
-	asked    bool       // for progress
+	apart    int        // number of watchers that are not attached to a shared watch
+	asked    bool       // the client waits for a progress response
 	askedAt  int64
-	touched  bool // something waits to be flushed
+	touched  bool // the stream has responses that group.unlock must flush
 }
 
 // watcher is one of a client's watches.
@@ -115,18 +115,18 @@ type watcher struct {
 	id       int64
 	interest interest
 	notify   bool
-	cancel   context.CancelFunc // ends what the watcher does apart from a shared watch
+	cancel   context.CancelFunc // ends the watcher's catch-up, if any
 
 	// All below is guarded by group.mu.
-	next      int64     // the first revision that the client was not sent; 0: from the creation on
-	answer    *response // to the client's request, once the member has given it
-	announced bool      // the client has the answer
-	parked    bool      // the member has created it, and the answer waits for those to earlier requests
+	next      int64     // the lowest revision to send, 0 for the current one; not advanced while shared is set
+	answer    *response // the response to the create request; nil until it is known
+	announced bool      // answer was sent to the client
+	parked    bool      // answer is held back until earlier create requests are answered
 	unwanted  bool      // the client has cancelled it
 	gone      bool
-	open      bool    // the client has got a part of some events
-	shared    *shared // nil while it has no part in one
-	at        int     // its place among the watchers of shared
+	open      bool    // the client has received only some fragments of a response
+	shared    *shared // nil while it is not attached to a shared watch
+	at        int     // its index in shared.watchers
 }
 
 // serve serves a client's stream.
@@ -149,8 +149,8 @@ func (ws *watches) serve(ctx context.Context, s *rpc.Stream) error {
 	return cs.run()
 }
 
-// run reads requests until there are no more, and then stays until the stream ends: a client may
-// close its half and go on listening.
+// run handles requests until io.EOF, and then blocks until the stream ends: a client may half-close
+// the stream and keep receiving.
 func (cs *clientStream) run() error {
 	for {
 		if !cs.room(budget + controlBytes) {
@@ -175,7 +175,8 @@ func (cs *clientStream) run() error {
 	}
 }
 
-// room blocks until at most below bytes wait in the stream. It returns false if the stream has ended.
+// room blocks until the stream's backlog has fallen to the given number of bytes. It returns false if
+// the stream has ended.
 func (cs *clientStream) room(below int) bool {
 	ready := make(chan struct{})
 	if cs.rpc.Writable(below, func() { close(ready) }) {
@@ -190,7 +191,7 @@ func (cs *clientStream) room(below int) bool {
 	return false
 }
 
-// end ends the stream with an error. The first one counts.
+// end ends the stream with an error. Only the first call has an effect.
 func (cs *clientStream) end(why error) {
 	cs.once.Do(func() {
 		cs.why = why

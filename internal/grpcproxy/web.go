@@ -48,8 +48,8 @@ func (p *Proxy) Web(profiles bool) http.Handler {
 	return mux
 }
 
-// clientWeb returns the handler beside gRPC: that of Web, and the RPCs as JSON. Unlike a member with --cors=*, the
-// proxy refuses the pages of other origins: it has no flag to list them.
+// clientWeb returns the HTTP handler of the client port: the routes of Web, and the JSON gateway. Unlike a member
+// with --cors=*, the proxy refuses cross-origin requests, since it has no flag to list origins.
 func (p *Proxy) clientWeb() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", p.Web(p.config.Profiles))
@@ -59,8 +59,8 @@ func (p *Proxy) clientWeb() http.Handler {
 	return mux
 }
 
-// readable returns an error unless a member answers a linearizable read. If the member denies the read,
-// because the proxy has no user, that is an answer, too.
+// readable returns an error unless a member answers a linearizable read. A permission error counts as success,
+// because the proxy has no user.
 func (p *Proxy) readable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(anonymous(ctx), webTimeout)
 	defer cancel()
@@ -74,12 +74,12 @@ func (p *Proxy) readable(ctx context.Context) error {
 	return err
 }
 
-// anonymous returns the context of a call without a client.
+// anonymous returns the context for a call of the proxy itself, which has no user.
 func anonymous(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, metadataOf(func(func(string, string) bool) {}))
 }
 
-// refused reports whether an error is about rights.
+// refused reports whether s is a denied permission or a missing user name.
 func refused(s *status.Status) bool {
 	return s.Code() == codes.PermissionDenied || s.Message() == errs.UserEmpty.Error()
 }
@@ -107,7 +107,7 @@ func serveHealth(w http.ResponseWriter, err error) {
 	if err != nil {
 		health.Health, health.Reason, code = "false", "RANGE ERROR:"+status.Convert(err).Message(), http.StatusServiceUnavailable
 	}
-	text, _ := json.Marshal(health) // two strings
+	text, _ := json.Marshal(health) // cannot fail for two strings
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)
 	w.Write(text)
@@ -135,7 +135,7 @@ func (p *Proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, fmt.Sprintf("no member has answered: %v", last), http.StatusServiceUnavailable)
 }
 
-// get asks a member over HTTP/1.1.
+// get sends a GET request to a member over HTTP/1.1.
 func (p *Proxy) get(ctx context.Context, e endpoint, path, accept string) (*http.Response, error) {
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		if path, ok := strings.CutPrefix(e.address, "unix:"); ok {

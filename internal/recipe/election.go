@@ -133,7 +133,7 @@ type observer struct {
 	kv     KV
 	prefix []byte
 	see    func(*mvccpb.KeyValue, *etcdserverpb.ResponseHeader) error
-	last   *mvccpb.KeyValue // the record that see got last
+	last   *mvccpb.KeyValue // the record last passed to see
 }
 
 // follow reports the present leader, or the next one, until its leadership ends.
@@ -182,7 +182,8 @@ func (o *observer) listen(ctx context.Context, key []byte, start int64) error {
 	}
 }
 
-// awaitLeader blocks until a key is written. There must be no leader before start.
+// awaitLeader blocks until a key under o.prefix is written at revision start or later. The election
+// must have no leader at start-1.
 func (o *observer) awaitLeader(ctx context.Context, start int64) (*mvccpb.KeyValue, *etcdserverpb.ResponseHeader, error) {
 	w, err := o.kv.Watch(ctx, o.prefix, prefixEnd(o.prefix), start)
 	if err != nil {

@@ -15,10 +15,10 @@ import (
 // KV is the part of a cluster that the recipes use. They return its errors unchanged.
 type KV interface {
 	Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error)
-	// Txn may send a transaction again if its answer was lost. The first copy may then be
-	// applied late. The transactions of the recipes compare revisions, so a late copy changes
-	// nothing. There is one exception: the first write of a key compares nothing but its
-	// absence. See Ticket.Late.
+	// Txn may retry a transaction if its answer was lost. The first attempt may then be applied late.
+	// The transactions of the recipes compare revisions, so a late duplicate changes nothing. The
+	// exception is the first write of a key, which only checks that the key is absent. See
+	// Ticket.Late.
 	Txn(ctx context.Context, r *etcdserverpb.TxnRequest) (*etcdserverpb.TxnResponse, error)
 	// Watch watches key, or the range up to end, from the revision start on. The caller
 	// closes it.
@@ -83,7 +83,7 @@ func oldestKey(p []byte) *etcdserverpb.RangeRequest {
 type Ticket struct {
 	Name  []byte
 	Lease int64
-	Value []byte // of the key; the value that a leader proclaims
+	Value []byte // the key's value, which a leader proclaims
 	// Behind, if set, is the prefix of the keys to wait for. By default, these are the keys for
 	// Name.
 	Behind []byte
@@ -91,9 +91,9 @@ type Ticket struct {
 	// It is called when the pending write has finished. If Late is nil, the call deletes the
 	// key itself, unless another call with the same lease may be using it.
 	Late func()
-	// Go, if set, starts the goroutine of the write, which may outlive a cancelled call by
-	// leaveTimeout for the write, and as long for the deletion. It may do nothing once Session
-	// has ended.
+	// Go, if set, starts the goroutine that writes the key. That goroutine may outlive a cancelled
+	// call by twice leaveTimeout: once for the write, once for the deletion. Go may do nothing once
+	// Session has ended.
 	Go func(func())
 	// Session, if set, ends when the lease is given up. The write and its goroutine end with
 	// it.
@@ -192,7 +192,7 @@ func writeKey(ctx context.Context, kv KV, t Ticket, gone func() error) (*place, 
 			continue
 		}
 		at := &place{prefix: p, key: key, created: res.Header.Revision, asked: res.Header.Revision, modified: res.Header.Revision, header: res.Header}
-		at.head = bytes.Equal(res.Responses[1].GetResponseRange().Kvs[0].Key, key) // it has our own key at least
+		at.head = bytes.Equal(res.Responses[1].GetResponseRange().Kvs[0].Key, key) // Kvs has at least the key just written
 		if seen.ModRevision != 0 {
 			at.created, at.held = seen.CreateRevision, at.head
 		}
@@ -208,8 +208,8 @@ func onlyKV(res *etcdserverpb.RangeResponse) *mvccpb.KeyValue {
 	return res.Kvs[0]
 }
 
-// stillQueued reports whether the key still exists since it was created, and returns its
-// value.
+// stillQueued reports whether the key still exists with the same creation revision. If so, it
+// returns the value, and updates at.header and at.modified.
 func stillQueued(ctx context.Context, kv KV, at *place) (value []byte, ok bool, err error) {
 	res, err := kv.Range(ctx, &etcdserverpb.RangeRequest{Key: at.key})
 	if err != nil {
@@ -308,7 +308,7 @@ const leaveTimeout = 5 * time.Second
 //   - If another call with the same lease has written the key since, it stays.
 //   - If another call had written it before, it stays if it is the oldest: that call may
 //     hold the lock already.
-//   - If the deletion fails, the key goes with its lease.
+//   - If the deletion fails, the key is deleted when its lease ends.
 func leave(ctx context.Context, kv KV, at *place) {
 	if at.held {
 		return

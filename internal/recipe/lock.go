@@ -67,8 +67,8 @@ func Abandon(ctx context.Context, kv KV, name []byte, lease int64, used func() b
 	return err
 }
 
-// NameOf returns the name that a key of a lease is for. ok is false if it is no key of a
-// lock or an election.
+// NameOf returns the lock or election name in a key of this lease. ok is false if the key does not
+// have the form NAME/LEASE.
 func NameOf(key []byte, lease int64) (name string, ok bool) {
 	return strings.CutSuffix(string(key), string(keyOf(nil, lease)))
 }

@@ -55,7 +55,7 @@ func (e *exporter) close() { e.transport.CloseIdleConnections() }
 // export makes one unary call over gRPC. The error is a status if the collector has answered
 // with one.
 func (e *exporter) export(ctx context.Context, spans []*tracepb.Span) error {
-	// The message has the fields of the request of this method.
+	// TracesData has the same wire format as ExportTraceServiceRequest.
 	message, err := proto.Marshal(&tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{{
 		Resource:   e.resource,
 		ScopeSpans: []*tracepb.ScopeSpans{{Scope: &commonpb.InstrumentationScope{Name: "etcd.alt"}, Spans: spans}},
@@ -63,7 +63,7 @@ func (e *exporter) export(ctx context.Context, spans []*tracepb.Span) error {
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
-	const prefix = 5 // no compression, and the length
+	const prefix = 5 // gRPC's message prefix: the compression flag and a 4-byte length
 	body := binary.BigEndian.AppendUint32(make([]byte, 1, prefix+len(message)), uint32(len(message)))
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url, bytes.NewReader(append(body, message...)))
 	if err != nil {
@@ -85,8 +85,8 @@ func (e *exporter) export(ctx context.Context, spans []*tracepb.Span) error {
 	return grpcStatus(res)
 }
 
-// grpcStatus returns the status of an answer that was read. An answer without a message has it
-// in the header.
+// grpcStatus returns the gRPC status of a response after its body was read. A trailers-only
+// response has the status in its headers.
 func grpcStatus(res *http.Response) error {
 	code, err := strconv.ParseUint(cmp.Or(res.Trailer.Get("Grpc-Status"), res.Header.Get("Grpc-Status")), 10, 8)
 	if err != nil {

@@ -37,7 +37,7 @@ func parseParent(s string) (p parent, ok bool) {
 	return p, version[0] != 0xff && p.trace != [16]byte{} && p.span != [8]byte{}
 }
 
-// parseState returns a tracestate that can be sent on; empty if it is not valid.
+// parseState returns s if it is a tracestate that can be forwarded, and otherwise "".
 func parseState(s string) string {
 	const most = 512
 	if len(s) > most || strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {

@@ -26,7 +26,7 @@ const (
 	exportInterval = 5 * time.Second
 	// exportTimeout bounds one export.
 	exportTimeout = 10 * time.Second
-	// lastTimeout bounds the exports after the end of Run.
+	// lastTimeout bounds the final exports of Run, after its stop channel is closed.
 	lastTimeout = 2 * time.Second
 )
 
@@ -35,7 +35,7 @@ type Config struct {
 	Address           string // of the collector, host:port; the connection has no TLS
 	Service           string // name of the service in all spans
 	Instance          string // id of the member in all spans; empty: none
-	SamplesPerMillion uint   // traces that are sampled, of a million that begin here
+	SamplesPerMillion uint   // sampling rate for traces that begin at this member
 	Logger            *zap.Logger
 }
 
@@ -44,9 +44,9 @@ type Tracer struct {
 	config   Config
 	exporter *exporter
 	interval time.Duration // between two exports
-	grace    time.Duration // for the exports after the end of Run
+	grace    time.Duration // bounds the final exports after Run's stop channel is closed
 	spans    chan *tracepb.Span
-	dropped  atomic.Uint64 // since the last line about it
+	dropped  atomic.Uint64 // spans dropped since the last warning
 }
 
 // New returns a Tracer. Run sends its spans.
@@ -54,7 +54,7 @@ func New(c Config) *Tracer {
 	return &Tracer{config: c, exporter: newExporter(c), interval: exportInterval, grace: lastTimeout, spans: make(chan *tracepb.Span, queuedSpans)}
 }
 
-// Call takes the span of a call that has ended. It does not block.
+// Call queues the span of an ended call, if the call is sampled. It does not block.
 func (t *Tracer) Call(c rpc.EndedCall) {
 	p, ok := parseParent(c.TraceParent)
 	if !ok {
@@ -80,7 +80,7 @@ const (
 	flagsRemote = uint32(tracepb.SpanFlags_SPAN_FLAGS_CONTEXT_HAS_IS_REMOTE_MASK | tracepb.SpanFlags_SPAN_FLAGS_CONTEXT_IS_REMOTE_MASK)
 )
 
-// span returns the span of a call, in the words of OpenTelemetry's conventions for RPCs.
+// span returns the span of a call, following OpenTelemetry's semantic conventions for RPCs.
 func span(c rpc.EndedCall, p parent, child bool) *tracepb.Span {
 	id, method, end := newSpan(), strings.TrimPrefix(c.Path, "/"), time.Now()
 	s := &tracepb.Span{
@@ -144,7 +144,7 @@ func (t *Tracer) Run(stop <-chan struct{}) {
 	}
 }
 
-// untilAfter returns a context that ends some time after stop is closed.
+// untilAfter returns a context that ends when grace has passed after stop was closed.
 func untilAfter(stop <-chan struct{}, grace time.Duration) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var watch sync.WaitGroup
@@ -172,7 +172,7 @@ func untilAfter(stop <-chan struct{}, grace time.Duration) (ctx context.Context,
 type batch struct {
 	tracer *Tracer
 	spans  []*tracepb.Span
-	failed bool // the last export
+	failed bool // the last export failed
 }
 
 func (b *batch) full() bool { return len(b.spans) >= batchSpans }

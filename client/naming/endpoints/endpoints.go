@@ -68,9 +68,9 @@ type Manager interface {
 	DeleteEndpoint(ctx context.Context, key string, opts ...client.OpOption) error
 	// List returns all endpoints of the target.
 	List(ctx context.Context) (Key2EndpointMap, error)
-	// NewWatchChannel returns a channel. Its first delivery has all endpoints, and is empty if
-	// there are none. The next ones have each change. If the reader is slow, it gets only the last
-	// change of each key. The channel is closed when ctx ends, when the client is closed, or when
+	// NewWatchChannel returns a channel of updates. The first delivery has all endpoints, and is empty
+	// if there are none. Later deliveries have the changes. If the reader is slow, it gets only the
+	// last change of each key. The channel is closed when ctx ends, when the client is closed, or when
 	// its user loses the permission to read.
 	NewWatchChannel(ctx context.Context) (WatchChannel, error)
 }
@@ -153,8 +153,8 @@ func (m *manager) list(ctx context.Context, opts ...client.OpOption) (Key2Endpoi
 	return all, res.Header.Revision, nil
 }
 
-// decode returns the endpoint of a key. A value that is no JSON is not one: other programs may
-// have keys below the target.
+// decode returns the endpoint stored in kv. It returns false if the value cannot be decoded as
+// JSON: other programs may have keys below the target.
 func decode(kv *client.KeyValue) (Endpoint, bool) {
 	var s stored
 	if json.Unmarshal(kv.Value, &s) != nil {

@@ -29,7 +29,7 @@ func (m *manager) NewWatchChannel(ctx context.Context) (WatchChannel, error) {
 // watcher feeds one channel.
 type watcher struct {
 	m       *manager
-	known   map[string]bool // keys of endpoints, as of pending
+	known   map[string]bool // keys of the endpoints that exist once pending is applied
 	pending []*Update       // updates that the reader has not taken; one per key
 	begun   bool            // the reader has taken the first delivery
 	out     chan []*Update

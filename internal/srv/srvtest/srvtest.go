@@ -32,7 +32,7 @@ func Resolver(t testing.TB, records map[string][]net.SRV) *net.Resolver {
 	}}
 }
 
-// listen binds a port below those that systems use for outgoing connections.
+// listen binds a random UDP port below the ephemeral port range.
 func listen(t testing.TB) net.PacketConn {
 	t.Helper()
 	const lowest, ports, attempts = 10_000, 22_000, 100
