@@ -102,7 +102,7 @@ func (b *suite) users(ctx context.Context) (results, error) {
 	return res, ctx.Err()
 }
 
-// extra returns by how many microseconds of CPU a request with a token is more expensive.
+// extra returns the CPU time that a token adds to a request, in microseconds.
 func extra(r results, id string) (spread, error) {
 	open, signed := r.find(id, ourName), r.find(id, signedName)
 	for _, s := range []series{open, signed} {
@@ -170,7 +170,8 @@ func authenticate(ctx context.Context, conn *grpc.ClientConn, name, password str
 	return res.Token, err
 }
 
-// withToken calls do with a connection that sends a token. An empty token is not sent.
+// withToken calls do with a new connection and a context that carries the token, unless the
+// token is empty.
 func withToken(ctx context.Context, s *server, token string, do func(context.Context, *grpc.ClientConn) error) error {
 	d, err := dial(s.addr, 1, 1)
 	if err != nil {
@@ -183,16 +184,16 @@ func withToken(ctx context.Context, s *server, token string, do func(context.Con
 	return do(ctx, d.conns[0])
 }
 
-// The flood, and the load beside it.
+// Parameters of the login flood and of the concurrent reads.
 const (
 	floodRate  = 1000 // logins per second
 	floodReads = 3000 // authorized reads per second
 	floodTime  = 10 * time.Second
-	floodWaits = 2000 // logins that wait for an answer at the same time
+	floodWaits = 2000 // limit of logins in flight
 )
 
-// loginFlood sends refused logins from one address, while other clients read, and one with the
-// right password logs in from another address.
+// loginFlood floods the server with invalid logins from one address. Meanwhile other clients
+// read, and one client logs in with the right password from another address.
 func (b *suite) loginFlood(ctx context.Context) ([]figure, error) {
 	reads := figure{ID: authFloodReads, Name: "p99 of 3,000 authorised reads a second beside 1,000 refused logins a second, over that without them", Unit: "x"}
 	login := figure{ID: authFloodLogin, Name: "until a right password from another address is taken", Unit: "s", Worst: true}
@@ -295,8 +296,8 @@ func readsFor(ctx context.Context, s *server, token string, lasts time.Duration)
 	return p99, failed
 }
 
-// pace calls do at a fixed rate, each call on a goroutine of its own, and returns when all
-// calls have. At most most run at the same time; further ones wait.
+// pace calls do rate times a second, each time on a new goroutine, and waits for all calls to
+// return. The argument most limits the concurrent calls; further calls are delayed.
 func pace(ctx context.Context, rate int, lasts time.Duration, most int, do func(i int)) {
 	var wg sync.WaitGroup
 	room := make(chan struct{}, most)
@@ -343,7 +344,8 @@ func flood(ctx context.Context, s *server) (stop func() int64) {
 	}
 }
 
-// loginFrom logs in with the right password from an address, and tries again until it succeeds.
+// loginFrom logs in as root from a local address and returns the time taken. It retries while
+// the server answers ResourceExhausted.
 func loginFrom(ctx context.Context, s *server, address string) (time.Duration, error) {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}
 	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()),

@@ -25,7 +25,7 @@ const (
 // backupRate is the number of puts per second during a backup.
 const backupRate = 1000
 
-// backups saves a member with etcdctl while clients put, and restores the file with etcdutl.
+// backups saves a snapshot with etcdctl under a load of puts, and restores it with etcdutl.
 func (b *suite) backups(ctx context.Context) (results, error) {
 	many := thousands(float64(b.keys)) + " keys"
 	figures := []figure{
@@ -122,14 +122,14 @@ func (b *suite) backup(ctx context.Context, s *server) (values [5]float64, err e
 	return values, nil
 }
 
-// peakMemory watches the memory of a process until it ends.
+// peakMemory polls the peak memory of a process, and sends it when the process has exited.
 func peakMemory(pid int) <-chan int64 {
 	peak := make(chan int64, 1)
 	go func() {
 		most := int64(0)
 		for {
 			m, err := processMemory(pid)
-			if err != nil || m.Peak == 0 { // it has ended
+			if err != nil || m.Peak == 0 { // the process has exited
 				peak <- most
 				return
 			}
@@ -140,8 +140,8 @@ func peakMemory(pid int) <-chan int64 {
 	return peak
 }
 
-// pacedPuts sends puts of existing keys at a fixed rate until over returns true. over is called
-// twenty times a second. It returns the p99 of the puts.
+// pacedPuts puts existing keys at a fixed rate until over returns true, and returns the p99
+// latency. over is called twenty times a second.
 func (b *suite) pacedPuts(ctx context.Context, s *server, over func(since time.Duration) bool) (time.Duration, error) {
 	d, err := dial(s.addr, 4, 1)
 	if err != nil {

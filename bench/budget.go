@@ -100,7 +100,7 @@ func (b *suite) limits() []limit {
 	}
 }
 
-// quotient compares one figure of two servers.
+// quotient returns a divided by b, which are the same figure of two servers.
 func quotient(a, b figure) (spread, error) {
 	over, err := a.value()
 	if err != nil {

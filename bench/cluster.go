@@ -25,7 +25,7 @@ const (
 // clusterSize is the number of members in a cluster.
 const clusterSize = 3
 
-// memberKind describes a member of a cluster with the members in initial.
+// memberKind returns the kind for member i of a cluster. initial is its --initial-cluster.
 func memberKind(name, binary string, i int, initial string) kind {
 	return kind{Name: name, argv: func(dir, client, peer string) []string {
 		return []string{binary,
@@ -38,8 +38,8 @@ func memberKind(name, binary string, i int, initial string) kind {
 
 func memberName(i int) string { return fmt.Sprintf("m%d", i+1) }
 
-// openCluster starts the members of a cluster at the same time, and returns the leader first.
-// If the cluster cannot be measured, each server has the reason.
+// openCluster starts the members of a cluster concurrently and returns them, the leader first.
+// If the cluster cannot be measured, the field absent of each server has the reason.
 func (b *suite) openCluster(ctx context.Context, name, binary string) ([]*server, error) {
 	var servers []*server
 	var initial []string
@@ -103,8 +103,8 @@ func (s *server) leads(ctx context.Context) (bool, error) {
 	return res.Leader == res.Header.GetMemberId(), nil
 }
 
-// clusters measures three members: the leader's cost of puts, and what reads at a follower cost
-// the follower.
+// clusters measures a cluster of three: puts and gets at the leader, and gets at a follower.
+// Only the CPU time of the member that receives the requests is counted.
 func (b *suite) clusters(ctx context.Context) (results, error) {
 	name := bytes.Repeat([]byte("k"), 36)
 	body, err := b.bodies(map[string]proto.Message{
@@ -165,5 +165,5 @@ func (b *suite) clusters(ctx context.Context) (results, error) {
 	return res, nil
 }
 
-// perReply returns the time from one reply to the next.
+// perReply returns the mean time between two replies, in seconds.
 func (s sample) perReply() float64 { return s.Wall.Seconds() / float64(max(s.Requests, 1)) }

@@ -10,7 +10,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// curve has the CPU time of one call over a quantity: the number of keys, or the size of a value.
+// curve has the CPU time of one call as a function of the number of keys or of the value size.
 type curve struct {
 	Call   string    `json:"call"`
 	Over   string    `json:"over"`
@@ -18,19 +18,19 @@ type curve struct {
 	Series []plotted `json:"series"`
 }
 
-// plotted is the curve of one server: microseconds of CPU for a call, at each place of the curve; 0 where it was not measured.
+// plotted is the curve of one server: microseconds of CPU per call at each point, or 0 if the point was not measured.
 type plotted struct {
 	Server string    `json:"server"`
 	Micros []float64 `json:"micros"`
 }
 
-// Sizes of the samples of a curve.
+// Limits of one sample of a curve.
 const (
-	curveCalls = 20_000    // at most
-	curveBytes = 256 << 20 // of values, at most
+	curveCalls = 20_000    // number of calls
+	curveBytes = 256 << 20 // total size of the values
 )
 
-// curves measures calls over the number of keys and over the size of their values.
+// curves measures how the CPU time of calls depends on the number of keys and on the value size.
 func (b *suite) curves(ctx context.Context) (results, error) {
 	servers, err := b.open(ctx, b.ours, b.peer)
 	defer closeAll(servers)
@@ -92,7 +92,7 @@ func incompressible(size int) []byte {
 	return b[:size]
 }
 
-// point measures each server at a place of a curve.
+// point measures each server and adds the results to c. at is the point's x coordinate.
 func (b *suite) point(ctx context.Context, c *curve, servers []*server, at, calls int, do call) {
 	c.At = append(c.At, at)
 	l := load{name: fmt.Sprintf("%s at %s %s", c.Call, thousands(float64(at)), c.Over), run: viaGo(1, kubeCallers, do)}
@@ -101,7 +101,7 @@ func (b *suite) point(ctx context.Context, c *curve, servers []*server, at, call
 			c.Series = append(c.Series, plotted{Server: s.Name})
 		}
 		micros := 0.0
-		_, err := b.sample(ctx, l, s, 0, max(1, calls/10)) // warms it up
+		_, err := b.sample(ctx, l, s, 0, max(1, calls/10)) // warm-up
 		var x sample
 		if err == nil {
 			x, err = b.sample(ctx, l, s, 1, calls)

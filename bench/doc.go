@@ -4,8 +4,8 @@
 //	go run ./bench -peer $(which etcd)
 //
 // All servers share a machine with the client, so the requests per second depend on the
-// machine. The CPU time of the server's process for each request depends on it less, and least
-// the ratio of two servers in one run.
+// machine. The server's CPU time per request depends on it less. The ratio of two servers in
+// one run depends on it least.
 //
 // The servers take turns, A B C A B C. A sample lasts until the server has used two seconds of
 // CPU, because the kernel counts ticks of 10 ms. The table has medians with the lowest and the

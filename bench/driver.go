@@ -33,7 +33,7 @@ func dial(addr string, conns, streams int) (*driver, error) {
 	d := &driver{streams: streams}
 	security := insecure.NewCredentials()
 	if host, ok := strings.CutPrefix(addr, secureScheme); ok {
-		addr, security = host, credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}) // the server has generated its certificate
+		addr, security = host, credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}) // the server's certificate is self-signed
 	}
 	for range conns {
 		c, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(security))
@@ -103,7 +103,7 @@ func (d *driver) run(ctx context.Context, turn, n int, do call) (sample, error) 
 	return s, nil
 }
 
-// latencies sorts its argument.
+// latencies returns the mean, median and 99th percentile. It sorts took.
 func latencies(took []time.Duration) (mean, p50, p99 time.Duration) {
 	if len(took) == 0 {
 		return 0, 0, 0

@@ -20,7 +20,7 @@ type h2load struct {
 	body    string // file with the framed request
 	conns   int
 	streams int // open streams on each connection
-	reply   int // least bytes of a reply; a shorter one is an error with status 200
+	reply   int // minimum bytes of a reply; detects gRPC errors, which also have HTTP status 200
 
 	headers map[string][]string // additional headers, by the name of the server
 }
@@ -60,7 +60,7 @@ func (h h2load) run(ctx context.Context, s *server, _, n int) (sample, error) {
 	return sample{Requests: n, Wall: r.wall, Mean: r.mean}, nil
 }
 
-// h2result has the used values of h2load's report.
+// h2result has the values that are parsed from h2load's report.
 type h2result struct {
 	wall      time.Duration
 	succeeded int

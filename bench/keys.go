@@ -15,10 +15,10 @@ func mix(i uint64) uint64 {
 	return i ^ i>>31
 }
 
-// key returns the i-th of the many keys: 32 bytes, in random order.
+// key returns the i-th key, of 32 bytes. Consecutive numbers are scattered over the key space.
 func key(i int) []byte { return fmt.Appendf(nil, "%016x%016x", mix(uint64(i)), i) }
 
-// value returns the value of the i-th key, which cannot be compressed.
+// value returns the incompressible value of the i-th key.
 func value(i int) []byte {
 	b := make([]byte, 0, valueBytes)
 	for w := uint64(0); len(b) < valueBytes; w++ {
@@ -27,6 +27,6 @@ func value(i int) []byte {
 	return b
 }
 
-// pick returns the number of the key for the i-th request of a run: one of n with equal
-// probability, and the same for every server.
+// pick returns the number of the key for the i-th request of a run. It is uniform in [0, n) and
+// deterministic, so every server gets the same keys.
 func pick(run, i, n int) int { return int(mix(uint64(run)<<40|uint64(i)) % uint64(n)) }

@@ -26,10 +26,10 @@ const (
 	pathTxn     = "/etcdserverpb.KV/Txn"
 	pathCompact = "/etcdserverpb.KV/Compact"
 
-	kubeCallers  = 16 // at a time
-	kubeWatches  = 10 // of the whole prefix
+	kubeCallers  = 16 // concurrent calls
+	kubeWatches  = 10 // watches, each of the whole prefix
 	kubePrefix   = "/registry/pods/"
-	kubeSmallest = 1000 // bytes of an object
+	kubeSmallest = 1000 // minimum size of an object in bytes
 	kubeLargest  = 10_000
 )
 
@@ -37,7 +37,7 @@ const (
 // once, and updated by clients that know its revision.
 type objects struct {
 	mu        sync.Mutex
-	revisions []int64 // of the last change of each object
+	revisions []int64 // the mod revision of each object
 }
 
 // objectName returns the key of an object. Objects with neighbouring keys were created at different
@@ -136,7 +136,7 @@ func (b *suite) kubeJWT(ctx context.Context) (results, error) {
 	return b.kubeLoad(ctx, "-jwt", ", JWT", authenticated(b.ours, flags), authenticated(b.peer, flags))
 }
 
-const tlsSuffix = "-tls" // of the IDs of rows over TLS
+const tlsSuffix = "-tls" // appended to the IDs of rows that are measured over TLS
 
 func (b *suite) kubeLoad(ctx context.Context, suffix, note string, kinds ...kind) (results, error) {
 	servers, err := b.open(ctx, kinds...)
@@ -263,8 +263,8 @@ func (o *objects) tell(ctx context.Context, s *server, turn, n int) (sample, err
 	return sample{Requests: updates * kubeWatches, Wall: time.Since(begin)}, nil
 }
 
-// compaction compacts all versions but the newest ones. It returns the CPU time that the server uses for
-// each version that it deletes: a faster server was given more updates before.
+// compaction compacts at the current revision and returns the server's CPU time per deleted version.
+// Totals would not be comparable, because a faster server has received more updates.
 func (b *suite) compaction(ctx context.Context, s *server, objects int) (time.Duration, error) {
 	if err := s.running(); err != nil {
 		return 0, err

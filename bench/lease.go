@@ -52,9 +52,10 @@ func grant(ctx context.Context, conn *grpc.ClientConn, ttl int64) (int64, error)
 	return res.ID, err
 }
 
-// keepAlives renews a lease on each of a hundred streams, always after the previous answer.
+// keepAlives renews one lease on each of a hundred streams, with one request in flight per
+// stream.
 func keepAlives(ctx context.Context, s *server, _, n int) (sample, error) {
-	const each = 10 // streams of a connection
+	const each = 10 // streams per connection
 	d, err := dial(s.addr, conns, 1)
 	if err != nil {
 		return sample{}, err
@@ -161,8 +162,8 @@ func (b *suite) expiry(ctx context.Context, s *server) ([]figure, error) {
 	return []figure{stall, gone}, nil
 }
 
-// longestPutUntil makes one put after the other until over returns true, which is called
-// regularly on another goroutine. It returns the duration of the longest put.
+// longestPutUntil makes sequential puts until over returns true, and returns the duration of
+// the longest. It polls over concurrently with the puts.
 func (b *suite) longestPutUntil(ctx context.Context, s *server, over func() (bool, error)) (longest time.Duration, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

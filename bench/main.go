@@ -30,7 +30,7 @@ type options struct {
 
 	patience time.Duration // total time to wait for a quiet machine
 
-	goal   time.Duration // server CPU of a sample
+	goal   time.Duration // server CPU time that a sample must reach
 	settle time.Duration // pause between a load and the measurement of memory
 	kills  int
 }
@@ -143,7 +143,7 @@ func run(ctx context.Context, o options) (ok bool, err error) {
 	return ok || !o.budget, errors.Join(err, r.save(o.report))
 }
 
-// newSuite creates the directory and the echo server.
+// newSuite creates the directory of the run and builds the echo server's binary.
 func newSuite(ctx context.Context, o options) (*suite, error) {
 	if _, err := os.Stat(o.ourBinary); err != nil {
 		return nil, fmt.Errorf("our member: %w (make build makes it)", err)

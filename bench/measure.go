@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// load is a load for servers.
+// load describes the requests of one row of the table.
 type load struct {
 	id, name, client string
 	run              runner
-	fixed            int // requests of a sample; 0 for as many as the CPU goal allows
+	fixed            int // requests per sample; 0 for enough to reach the CPU goal
 	least            int // minimal number of requests in a sample
 }
 
@@ -24,7 +24,7 @@ type runner func(ctx context.Context, s *server, turn, n int) (sample, error)
 // meter takes samples.
 type meter struct {
 	turns    int
-	goal     time.Duration // server CPU of a sample
+	goal     time.Duration // server CPU time that a sample must reach
 	patience time.Duration // remaining time to wait for a quiet machine
 	progress io.Writer
 }
@@ -49,7 +49,7 @@ func (m *meter) row(ctx context.Context, l load, servers []*server) row {
 				continue
 			}
 			x, err := m.sample(ctx, l, s, turn, size[i])
-			for err == nil && l.fixed == 0 && x.CPU < m.goal { // it became faster during the sample
+			for err == nil && l.fixed == 0 && x.CPU < m.goal { // the server has become faster: repeat with more requests
 				size[i] = scale(size[i], m.goal, x.CPU)
 				x, err = m.sample(ctx, l, s, turn, size[i])
 			}
@@ -125,8 +125,8 @@ func (m *meter) sample(ctx context.Context, l load, s *server, turn, n int) (sam
 	return x, nil
 }
 
-// quiet waits while other processes use more than a little of the machine, including servers
-// with background work. The total time of all waits is limited by patience.
+// quiet waits while more than 15% of the machine's CPU is busy, for example with a server's
+// background work. patience limits the total time of all waits.
 func (m *meter) quiet(ctx context.Context) {
 	const look, little = 100 * time.Millisecond, 0.15
 	for told := false; m.patience > 0 && ctx.Err() == nil; {
@@ -144,7 +144,7 @@ func (m *meter) quiet(ctx context.Context) {
 	}
 }
 
-// share returns CPU time as a part of the time of all cores.
+// share returns cpu as a fraction of the capacity of all cores during wall.
 func share(cpu, wall time.Duration) float64 {
 	return max(0, cpu.Seconds()/(wall.Seconds()*float64(runtime.NumCPU())))
 }

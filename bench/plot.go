@@ -94,7 +94,7 @@ func (p panel) draw(b *bytes.Buffer) {
 	}
 }
 
-// duration prints microseconds in the unit that suits them.
+// duration formats a number of microseconds in a suitable unit.
 func duration(us float64) string {
 	switch {
 	case us >= 1e6:
@@ -105,7 +105,7 @@ func duration(us float64) string {
 	return fmt.Sprintf("%.3g µs", us)
 }
 
-// short prints a number with k or M.
+// short formats a number with the suffix k or M.
 func short(n int) string {
 	switch {
 	case n >= 1_000_000:

@@ -37,7 +37,7 @@ const (
 	restartKill  = "many-restart-kill"
 )
 
-// Names of the servers. That of the peer has its version.
+// Names of the servers. The peer's name includes its version, and is set by newSuite.
 const (
 	ourName  = "ours"
 	echoName = "grpc-go echo"
@@ -187,7 +187,7 @@ func (b *suite) manyKeys(ctx context.Context) (results, error) {
 	res.Rows = append(res.Rows, filled)
 	res.Figures = append(res.Figures, resident...)
 
-	// First the loads that do not change the keys, last the one with the most writes.
+	// The read-only loads run first, and the load with the most writes runs last.
 	client := fmt.Sprintf("Go %dx%d", conns, streams)
 	res.Figures = append(res.Figures, b.lists(ctx, servers)...)
 	res.Rows = append(res.Rows, b.row(ctx, load{
@@ -279,7 +279,7 @@ func (b *suite) lists(ctx context.Context, servers []*server) []figure {
 		for _, s := range servers {
 			f := figure{ID: w.id, Name: w.name, Unit: "ms", Server: s.Name}
 			run := viaGo(1, 1, w.do)
-			// As many as take a second or two, and at least three.
+			// Three trial calls size the sample: about 1.5 s, with 5 to 2,000 calls.
 			x, err := b.sample(ctx, load{run: run}, s, 0, 3)
 			n := 0
 			if err == nil {
@@ -306,7 +306,7 @@ func (b *suite) restarts(ctx context.Context, s *server, rounds int) figure {
 	return b.again(ctx, f, s, rounds, s.stop)
 }
 
-// recoveries measures the same after kill -9 during puts of random keys.
+// recoveries measures the restart time after kill -9 during puts of random keys.
 func (b *suite) recoveries(ctx context.Context, s *server, rounds int) figure {
 	f := figure{ID: restartKill, Name: "restart after kill -9 under load, worst", Unit: "s", Server: s.Name, Worst: true}
 	return b.again(ctx, f, s, rounds, func() error {
@@ -343,7 +343,8 @@ func (b *suite) recoveries(ctx context.Context, s *server, rounds int) figure {
 	})
 }
 
-// again stops and starts the server, rounds times.
+// again stops the server with end and restarts it, rounds times. It returns f with the start-up
+// times.
 func (b *suite) again(ctx context.Context, f figure, s *server, rounds int, end func() error) figure {
 	defer func() { b.note(f) }()
 	for range rounds {

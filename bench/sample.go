@@ -40,7 +40,7 @@ type row struct {
 	Series []series `json:"series"`
 }
 
-// figure is a value of one server that does not belong to a load: a time or a size.
+// figure is a measurement of one server outside the rows, such as a time, a size or a ratio.
 type figure struct {
 	ID     string    `json:"id"`
 	Name   string    `json:"name"`
@@ -105,7 +105,7 @@ func ratio(a, b series, metric func(sample) float64) (spread, error) {
 	return r, nil
 }
 
-// value returns the value of the figure.
+// value returns the spread of the figure's values. If Worst is set, Mid is the highest value.
 func (f figure) value() (spread, error) {
 	if f.Why != "" {
 		return spread{}, errors.New(f.Server + ": " + f.Why)
@@ -120,7 +120,7 @@ func (f figure) value() (spread, error) {
 	return s, nil
 }
 
-// find returns a series of a row. If it is missing, the series has an error.
+// find returns a server's series in the row with this ID, or an empty series with Why set.
 func (r results) find(id, server string) series {
 	for _, row := range r.Rows {
 		if row.ID != id {

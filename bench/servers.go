@@ -23,11 +23,11 @@ import (
 type kind struct {
 	Name string
 	argv func(dir, client, peer string) []string
-	tls  bool // for clients
+	tls  bool // clients use TLS
 	auth bool // clients log in
 }
 
-// quota is large enough for all that a part writes between two compactions.
+// quota is large enough for the data that any part of the benchmark writes between compactions.
 const quota = "--quota-backend-bytes=8589934592"
 
 // etcdKind returns the kind for a binary with upstream's flags, such as this program's.
@@ -41,7 +41,7 @@ func etcdKind(name, binary string, more ...string) kind {
 	}}
 }
 
-// secured returns the kind whose clients use TLS, with a certificate that the server generates.
+// secured returns k with TLS for clients. The server generates its own certificate.
 func secured(k kind) kind {
 	k.tls = true
 	return k.with("--auto-tls")
@@ -63,7 +63,7 @@ func (k kind) with(flags ...string) kind {
 
 const secureScheme = "https://"
 
-// clientURL returns the URL of an address of newServer.
+// clientURL returns the URL for a server's addr, which has a scheme only with TLS.
 func clientURL(addr string) string {
 	if strings.HasPrefix(addr, secureScheme) {
 		return addr
@@ -83,10 +83,10 @@ type server struct {
 	dir    string
 	addr   string // for clients; with secureScheme if they use TLS
 	peer   string
-	token  string // for all calls of samples; "" for none
+	token  string // auth token for the calls of samples; "" for none
 	cmd    *exec.Cmd
 	exited chan struct{} // closed when cmd has ended
-	peak   int64         // most memory that any of its processes had
+	peak   int64         // peak resident memory in bytes, across restarts
 	absent error         // the reason why it cannot be measured
 }
 
@@ -118,7 +118,8 @@ func childAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// start returns the time from exec to the first answered linearizable get.
+// start starts the server and returns the time from exec to the first answered linearizable
+// get.
 func (s *server) start(ctx context.Context) (time.Duration, error) {
 	out, err := os.OpenFile(s.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -172,7 +173,7 @@ func (s *server) firstGet(ctx context.Context) error {
 	}
 }
 
-// pause waits a little. It returns an error if the server cannot start any more.
+// pause waits a millisecond. It returns an error if the server has exited or ctx has ended.
 func (s *server) pause(ctx context.Context) error {
 	select {
 	case <-s.exited:

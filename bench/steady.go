@@ -30,8 +30,8 @@ const (
 	fsyncMetric = "etcd_disk_wal_fsync_duration_seconds"
 )
 
-// steady has a member serve a mixed load while one watch gets all changes. Once a minute it removes the versions that are older
-// than a minute. Each figure has a value for each minute.
+// steady runs a mixed load against a member while one watch receives all changes. Once a minute it compacts the versions
+// that are older than a minute. Each figure has one value per minute.
 func (b *suite) steady(ctx context.Context) (results, error) {
 	servers, err := b.open(ctx, b.ours)
 	defer closeAll(servers)
@@ -105,7 +105,7 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 	return results{Figures: figures}, nil
 }
 
-// steadyMinute sends the calls of a minute, each at its time, and returns the p99.9 of those that write values.
+// steadyMinute sends one minute of calls at a fixed rate, and returns the p99.9 latency of updates and creates.
 func (b *suite) steadyMinute(ctx context.Context, d *driver, all *objects, minute int) (time.Duration, error) {
 	calls := b.scaled(60 * steadyRate)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -157,7 +157,7 @@ func (o *objects) steadyCall(ctx context.Context, conn *grpc.ClientConn, n int) 
 	return false, nil
 }
 
-// watchAll watches all keys until ctx ends or the watch fails, which ended reports.
+// watchAll watches all keys in the background. When ctx ends or the watch fails, the channel receives the error.
 func watchAll(ctx context.Context, conn *grpc.ClientConn) (ended <-chan error, err error) {
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, pathWatch)
 	if err != nil {
@@ -221,7 +221,8 @@ func (s *server) syncs(ctx context.Context) (*dto.Histogram, error) {
 	return f.Metric[0].Histogram, nil
 }
 
-// quantile returns the upper bound of the bucket that has the quantile q of the samples between two states of a histogram.
+// quantile returns the upper bound of the bucket with the q-quantile. It counts only the observations made between the
+// scrapes before and after.
 func quantile(before, after *dto.Histogram, q float64) float64 {
 	all := float64(after.GetSampleCount() - before.GetSampleCount())
 	for i, bucket := range after.Bucket {

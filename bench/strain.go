@@ -31,7 +31,7 @@ const (
 	compactMethod = "/etcdserverpb.KV/Compact"
 )
 
-// strain measures effects that one client must not have on another, on a member with many keys.
+// strain measures how well a member with many keys isolates its clients from each other.
 func (b *suite) strain(ctx context.Context, s *server) []figure {
 	var out []figure
 	add := func(f figure, err error) {
@@ -96,7 +96,8 @@ var errStopped = errors.New("stopped")
 func (b *suite) pages(ctx context.Context, s *server) (figure, error) {
 	f := figure{ID: pagesMany, Name: fmt.Sprintf("pages of %d at one revision, 3,000 creates and deletes a second, median", pageKeys), Unit: "ms"}
 	stop, err := background(ctx, s, 3000, func(ctx context.Context, conn *grpc.ClientConn, _, i int) error {
-		// A key that is added now is deleted a second later.
+		// After the first second, every other call deletes the key with the number of the call
+		// half a second earlier.
 		if came := key(b.keys + i - 1500); i%2 == 1 && i > 3000 {
 			return conn.Invoke(ctx, "/etcdserverpb.KV/DeleteRange", &etcdserverpb.DeleteRangeRequest{Key: came}, &etcdserverpb.DeleteRangeResponse{})
 		}
@@ -279,8 +280,8 @@ func (b *suite) deaf(ctx context.Context, s *server) (figure, error) {
 	return f, nil
 }
 
-// calm waits until the server has done all work for clients that do not read: until it uses
-// less than a twentieth of a core. It waits no longer than the server keeps such clients.
+// calm waits until the server has finished its work for clients that do not read, and uses less
+// than 5% of a core. It gives up after 20 checks, before the server drops such clients.
 func (b *suite) calm(ctx context.Context, s *server) error {
 	look := max(b.settle/30, 500*time.Millisecond) // the kernel counts in ticks of 10 ms
 	for range 20 {
@@ -359,13 +360,13 @@ func (h *headerBlock) Write(p []byte) (int, error) { h.b = append(h.b, p...); re
 func (h *headerBlock) add(fields ...string) {
 	e := hpack.NewEncoder(h)
 	for i := 0; i < len(fields); i += 2 {
-		_ = e.WriteField(hpack.HeaderField{Name: fields[i], Value: fields[i+1], Sensitive: true}) // it writes to memory
+		_ = e.WriteField(hpack.HeaderField{Name: fields[i], Value: fields[i+1], Sensitive: true}) // a write to memory cannot fail
 	}
 }
 
-// probes makes 1,000 calls a second, gets and puts in turn, each at its time, whether or not
-// earlier ones were answered. It does so first without other load, and then while a history is
-// compacted in which half of the keys were written again.
+// probes makes 1,000 calls a second, alternating gets and puts, without waiting for earlier
+// answers. It overwrites half of the keys, then probes the idle member, and probes again during
+// a compaction.
 func (b *suite) probes(ctx context.Context, s *server) (p999, longest figure, err error) {
 	p999 = figure{ID: probesMany, Name: "1,000 probes a second while half the keys are compacted: p99.9", Unit: "ms"}
 	longest = figure{ID: longestMany, Name: "the longest of them, over the greater of 100 ms and twice that of a quiet run", Unit: "x"}

@@ -10,8 +10,8 @@ import (
 // none is the text for a missing figure.
 const none = "-"
 
-// table has lines of cells. The first left columns are aligned to the left, the others to the
-// right.
+// table has lines of cells. left is the number of leading columns that are left-aligned; the
+// others are right-aligned.
 type table struct {
 	left  int
 	lines [][]string
@@ -19,8 +19,8 @@ type table struct {
 
 func (t *table) add(cells ...string) { t.lines = append(t.lines, cells) }
 
-// write makes every column as wide as its widest cell. A line with one cell is text and does
-// not count.
+// write prints the table, with each column as wide as its widest cell. A line with one cell is
+// free text and does not affect the widths.
 func (t *table) write(w io.Writer) {
 	var width []int
 	for _, line := range t.lines {
@@ -110,7 +110,7 @@ func (r results) writeFigures(w io.Writer) {
 	t.write(w)
 }
 
-// ranged prints the median and, if they differ, the lowest and the highest.
+// ranged formats the median, followed by the lowest and the highest value if those differ.
 func ranged(s spread, scale float64, format string) string {
 	mid, low, high := fmt.Sprintf(format, s.Mid*scale), fmt.Sprintf(format, s.Low*scale), fmt.Sprintf(format, s.High*scale)
 	if low == high {
@@ -119,7 +119,7 @@ func ranged(s spread, scale float64, format string) string {
 	return mid + " (" + low + ".." + high + ")"
 }
 
-// times prints a ratio.
+// times formats a ratio, or returns "-" if err is not nil.
 func times(s spread, err error) string {
 	if err != nil {
 		return none
@@ -127,7 +127,7 @@ func times(s spread, err error) string {
 	return ranged(s, 1, "%.2f")
 }
 
-// known prints a value, or none for 0.
+// known formats a value, or returns "-" for 0.
 func known(v float64) string {
 	switch {
 	case v == 0:
@@ -139,7 +139,7 @@ func known(v float64) string {
 	}
 }
 
-// thousands prints a whole number in groups of three digits.
+// thousands formats a whole number in groups of three digits.
 func thousands(v float64) string {
 	s := fmt.Sprintf("%.0f", v)
 	for i := len(s) - 3; i > 0; i -= 3 {

@@ -62,7 +62,8 @@ func (b *suite) watches(ctx context.Context) (results, error) {
 	return res, nil
 }
 
-// watchStream opens a stream with a watcher for each key, and returns when all were created.
+// watchStream opens a stream and requests a watcher for each key. It does not wait for the
+// responses.
 func watchStream(ctx context.Context, conn *grpc.ClientConn, keys [][]byte, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, pathWatch, options...)
 	if err != nil {
@@ -182,14 +183,14 @@ func (b *suite) beside(ctx context.Context, k kind) ([]figure, error) {
 	return []figure{slower, later}, nil
 }
 
-// toldPatience is the longest time between the last put and the last event.
+// toldPatience limits the wait for outstanding events after the last put.
 const toldPatience = 10 * time.Second
 
 // watchedKey returns one of the ten thousand watched keys.
 func watchedKey(i int) []byte { return fmt.Appendf(nil, "watched/%08d", i%10_000) }
 
-// putsBeside makes as many puts as possible while 5,000 puts per second go to the keys that may
-// be watched. It counts the latter.
+// putsBeside measures a fixed number of puts at full speed, while 5,000 background puts per
+// second go to the keys of watchedKey. watched is the number of background puts.
 func (b *suite) putsBeside(ctx context.Context, s *server, turn int) (x sample, watched int64, err error) {
 	b.quiet(ctx)
 	var puts atomic.Int64
@@ -239,8 +240,8 @@ func (events) Unmarshal(data mem.BufferSlice, v any) error {
 const eventsField = 11
 
 // watchMany opens streams with watchers of different keys, and counts their events. end waits
-// until they have got this many puts, or ctx ends, and closes them. A lost or repeated event is
-// an error.
+// until the count reaches puts or ctx ends, and closes the streams. It returns an error if the
+// count differs from puts.
 func watchMany(ctx context.Context, s *server, streams, watchers int) (end func(ctx context.Context, puts int64) error, err error) {
 	d, err := dial(s.addr, conns, 1)
 	if err != nil {
@@ -312,8 +313,9 @@ func watchMany(ctx context.Context, s *server, streams, watchers int) (end func(
 // garbage collection, and differs by 60 MB between runs of the same load.
 const stalledTurns = 5
 
-// stalled measures a member with 1 GB of events for a hundred streams that read nothing: the
-// memory that this adds to the median without them, and the effect on the puts.
+// stalled measures a member with 1 GB of events for a hundred streams that are never read. It
+// compares the peak memory with the median of runs without the streams, and also compares the
+// p99 of the puts.
 func (b *suite) stalled(ctx context.Context, k kind) ([]figure, error) {
 	added := figure{ID: watchDeafMemory, Name: "memory that 100 streams which take nothing of 1 GB of events add", Unit: "MB"}
 	later := figure{ID: watchDeafP99, Name: "p99 of the puts of that, over that without the streams", Unit: "x"}
@@ -348,8 +350,8 @@ func (b *suite) stalled(ctx context.Context, k kind) ([]figure, error) {
 	return []figure{added, later}, nil
 }
 
-// tellTheDeaf puts 1 GB to keys that n unread streams watch, and returns the server's peak
-// memory and the p99 of the puts.
+// tellTheDeaf puts 1 GB to one key that n unread streams watch. It returns the server's peak
+// memory minus its resident memory before the puts, and the p99 of the puts.
 func (b *suite) tellTheDeaf(ctx context.Context, s *server, n int) (peak int64, p99 time.Duration, err error) {
 	watched := []byte("deaf")
 	end, err := watchDeaf(s.addr, n, watched)
@@ -383,7 +385,7 @@ func watchDeaf(addr string, n int, watched []byte) (end func(), err error) {
 	}
 	end, err = openDeaf(addr, n, func(c net.Conn) error { return whisper(c, body) })
 	if err == nil {
-		time.Sleep(time.Second) // by then they are created
+		time.Sleep(time.Second) // lets the server create the watchers
 	}
 	return end, err
 }

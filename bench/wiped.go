@@ -30,9 +30,9 @@ const (
 	pathMemberRemove = "/etcdserverpb.Cluster/MemberRemove"
 )
 
-// wiped deletes the data of the members of a cluster of three, one after the other and under
-// load, and lets each join again. It measures how long each needs to catch up, and the effect
-// on the leader's puts.
+// wiped deletes the data of the followers in a cluster of three, one after the other, and lets
+// each join again under load. It measures how long each needs to catch up, and the effect on
+// the leader's puts.
 func (b *suite) wiped(ctx context.Context) (results, error) {
 	figures := []figure{
 		{ID: wipedCaughtUp, Name: "a member without its disk joins a cluster of " + thousands(float64(b.keys)) + " keys under load", Unit: "s"},
@@ -136,7 +136,7 @@ func joining(s *server, all []*server) kind {
 	var initial []string
 	for _, one := range all {
 		args := one.argv(one.dir, one.addr, one.peer)
-		initial = append(initial, args[2]+"=http://"+one.peer) // after --name
+		initial = append(initial, args[2]+"=http://"+one.peer) // args[2] is the value of --name
 	}
 	return kind{Name: s.Name, argv: func(dir, client, peer string) []string {
 		return append(argv(dir, client, peer), "--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", "existing")

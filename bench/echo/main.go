@@ -1,6 +1,6 @@
 // Command echo is the baseline of the measurements: a grpc-go server with default options. It
-// answers etcd's Range with a constant, and Put with a constant when a write for its group is
-// on the disk.
+// answers etcd's Range and Put with constants. With -sync, a Put first waits for a group
+// commit.
 package main
 
 import (

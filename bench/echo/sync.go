@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	fileBytes  = 16 << 20 // written once, so that a sync has no metadata to write
+	fileBytes  = 16 << 20 // filled in advance, so that a sync has no metadata to write
 	groupBytes = 512
 )
 

@@ -11,11 +11,11 @@ import (
 type Policy interface {
 	// Pace returns the interval for calls of Due.
 	Pace() time.Duration
-	// Due returns the revision to compact at, or false if nothing is to be done. now never
-	// decreases, and revision is the newest one.
+	// Due returns the revision to compact at, or false if no compaction is due. The argument
+	// now must never decrease, and revision is the store's current revision.
 	Due(now time.Duration, revision int64) (at int64, ok bool)
 	// Done is called after a compaction at a revision, or if the history was already compacted
-	// up to there. Otherwise Due returns the same revision again.
+	// up to there. Until then, Due keeps returning that revision or a later one.
 	Done(now time.Duration, at int64)
 }
 
@@ -65,7 +65,8 @@ func Parse(mode, retention string) (Policy, error) {
 }
 
 const (
-	// maxPeriod limits the number of samples in memory, which is ten per hour.
+	// maxPeriod limits a retention that is given as a number of hours. Each hour keeps ten
+	// samples in memory.
 	maxPeriod = 10 * 365 * 24 * time.Hour
 	// longestInterval is the longest time between two periodic compactions.
 	longestInterval = time.Hour
@@ -77,7 +78,7 @@ const (
 // periodic compacts in regular intervals, at the revision that was current one period ago.
 type periodic struct {
 	period, interval time.Duration
-	samples          []sample // oldest first; the first is the newest that is at least one period old, if there is one
+	samples          []sample // oldest first; of the samples that are at least one period old, only the newest is kept
 	compacted        int64
 	last             time.Duration // when the last compaction was done
 	any              bool          // there was a compaction

@@ -1,10 +1,10 @@
-// Package completion has what the completion scripts of cobra lack.
+// Package completion supplements the shell completion scripts that cobra generates.
 package completion
 
 import "strings"
 
-// BashWords returns a function for the end of a program's script for bash. The script then works without the package
-// bash-completion, too.
+// BashWords returns shell code to append to a program's bash completion script, so that the script also works
+// without the package bash-completion.
 func BashWords(program string) string { return strings.ReplaceAll(bashWords, "PROGRAM", program) }
 
 // bashWords replaces a function of the script that needs bash-completion. Readline splits words at colons and equals

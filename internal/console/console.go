@@ -24,7 +24,8 @@ const Path = "/console/"
 // Paths has the patterns of http.ServeMux for the handler of New.
 var Paths = []string{Path, strings.TrimSuffix(Path, "/"), "/{$}"}
 
-// types has the content type of each kind of file. The system's table of types may be another one.
+// types maps file extensions to content types. The system's MIME table is not used, because it
+// varies.
 var types = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".js":   "text/javascript; charset=utf-8",
@@ -43,8 +44,8 @@ type Options struct {
 	// Members returns the client URLs of all members. The page may read the metrics of these, and
 	// nothing else outside its own origin.
 	Members func() []string
-	// OwnListeners means that only connections of Listener are served. There, the path / leads to
-	// the page, too.
+	// OwnListeners restricts the console to connections accepted through Listener. On those, the
+	// path / redirects to the page.
 	OwnListeners bool
 }
 
@@ -117,13 +118,14 @@ func (h *handler) protect(header http.Header) {
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Referrer-Policy", "no-referrer")
 	header.Set("Cross-Origin-Resource-Policy", "same-origin")
-	header.Set("Cache-Control", "no-cache") // a browser asks for each file whether it has changed
+	header.Set("Cache-Control", "no-cache") // browsers must revalidate each file
 }
 
-// hostAndPort matches the hosts that a policy can name. It excludes its separators, and wildcards.
+// hostAndPort matches the hosts that are safe in a Content-Security-Policy: without separators or
+// wildcards.
 var hostAndPort = regexp.MustCompile(`^[A-Za-z0-9._-]+(:[0-9]+)?$`)
 
-// origins returns the origins of the URLs that a browser can call, sorted and without doubles.
+// origins returns the origins of the URLs that a browser can call, sorted and without duplicates.
 func origins(urls []string) []string {
 	var all []string
 	for _, text := range urls {

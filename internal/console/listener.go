@@ -29,7 +29,7 @@ func (c ownConn) LocalAddr() net.Addr { return ownAddr{c.Conn.LocalAddr()} }
 // Listener returns a listener of the console. The handler of New recognizes its connections. config is
 // nil for a listener without TLS.
 //
-// Connections with TLS use HTTP/1.1, because the mark does not reach handlers over HTTP/2.
+// Connections with TLS use HTTP/1.1, because ownAddr does not reach handlers over HTTP/2.
 func Listener(l net.Listener, config *tls.Config) net.Listener {
 	l = ownListener{l}
 	if config == nil {

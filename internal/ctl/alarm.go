@@ -60,7 +60,8 @@ func disarmAll(ctx context.Context, c *client.Client) (*client.AlarmResponse, er
 	return ended, nil
 }
 
-// shownAlarms returns the output of r. header is printed in the format fields: disarm prints zeros there, and nothing in JSON.
+// shownAlarms returns the output of r. header is used only for --write-out=fields: disarm prints a header of zeros in that
+// format, but no header in JSON.
 func (t *tool) shownAlarms(r *client.AlarmResponse, header *client.ResponseHeader) shown {
 	return shown{
 		simple: func(w io.Writer) {

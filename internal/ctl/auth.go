@@ -44,7 +44,7 @@ func (t *tool) authEnableCommand() *cobra.Command {
 	}
 }
 
-// grantRoot creates the role root and grants it to the user.
+// grantRoot creates the role root and grants it to the user root.
 func grantRoot(ctx context.Context, c *client.Client) error {
 	if _, err := c.RoleAdd(ctx, rootName); err != nil {
 		return err

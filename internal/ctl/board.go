@@ -23,14 +23,14 @@ type board struct {
 	patience time.Duration // how long a member has to answer
 	client   *client.Client
 	given    []string          // --endpoints
-	reached  map[uint64]string // the given endpoint of a member
+	reached  map[uint64]string // by member ID, the entry of --endpoints at which it answered
 	members  []*client.Member  // as last listed
 	known    map[string]*known // by endpoint
 	looks    int
-	answered bool // a member has answered the last look
+	answered bool // at least one member answered the last poll
 }
 
-// known is what the board keeps of an endpoint between two looks.
+// known is the state of an endpoint that the board keeps between polls.
 type known struct {
 	scraper *scraper
 	at      time.Time
@@ -43,7 +43,7 @@ const (
 	stateFollower = "follower"
 	stateLearner  = "learner"
 	stateDown     = "down"
-	stateUnknown  = "-" // the member has denied the request
+	stateUnknown  = "-" // Status failed, but the member is not down; e.g. permission denied
 )
 
 // topRow has the figures of a member. Those that are not known are nil.
@@ -53,11 +53,11 @@ type topRow struct {
 	Endpoint string   `json:"endpoint"`
 	State    string   `json:"state"`
 	Requests *float64 `json:"requests_per_second,omitempty"`
-	Latency  *float64 `json:"latency_seconds,omitempty"` // 99% of the requests took no longer
+	Latency  *float64 `json:"latency_seconds,omitempty"` // 99th percentile
 	Index    *float64 `json:"raft_applied_index,omitempty"`
-	Lag      *float64 `json:"lag,omitempty"` // entries behind the member with the highest index
+	Lag      *float64 `json:"lag,omitempty"` // highest commit index of all members, minus Index
 	Size     *float64 `json:"db_size,omitempty"`
-	Quota    *float64 `json:"quota_used,omitempty"` // 1 is all of it
+	Quota    *float64 `json:"quota_used,omitempty"` // used fraction of the quota
 	Watchers *float64 `json:"watchers,omitempty"`
 	Memory   *float64 `json:"memory,omitempty"`
 	Errors   []string `json:"errors,omitempty"`
@@ -65,7 +65,7 @@ type topRow struct {
 	committed uint64
 }
 
-// newBoard returns a board that is refreshed after each pause.
+// newBoard returns a board. pause is the refresh interval, from which it derives the timeout of requests.
 func newBoard(t *tool, c *client.Client, endpoints []string, pause time.Duration) *board {
 	patience := min(max(time.Second, pause/2), t.global.commandTimeout)
 	return &board{t: t, patience: patience, client: c, given: endpoints, reached: map[uint64]string{}, known: map[string]*known{}}
@@ -77,7 +77,7 @@ func (b *board) close() {
 	}
 }
 
-// look asks all members.
+// look polls all members and returns a row for each.
 func (b *board) look(ctx context.Context) []*topRow {
 	within := func(do func(context.Context)) {
 		ctx, cancel := context.WithTimeout(ctx, b.patience)
@@ -125,7 +125,7 @@ func (b *board) findGiven(ctx context.Context) {
 	asking.Wait()
 }
 
-// ask fills the rows.
+// ask fills the rows concurrently from each member's status and metrics.
 func (b *board) ask(ctx context.Context, rows []*topRow) {
 	var asking sync.WaitGroup
 	for _, r := range rows {
@@ -161,7 +161,7 @@ func (b *board) ask(ctx context.Context, rows []*topRow) {
 
 func figure(n float64) *float64 { return &n }
 
-// readStatus fills in what Maintenance.Status returns.
+// readStatus fills the row from Maintenance.Status.
 func (r *topRow) readStatus(ctx context.Context, c *client.Client) {
 	s, err := c.Status(ctx, r.Endpoint)
 	if err != nil {
@@ -186,7 +186,7 @@ func (r *topRow) readStatus(ctx context.Context, c *client.Client) {
 	}
 }
 
-// measure fills in what the metrics have. Rates compare them with those of the last look.
+// measure fills the row from the member's metrics. Rate and latency cover the time since the previous poll.
 func (k *known) measure(ctx context.Context, r *topRow) {
 	now, err := k.scraper.scrape(ctx)
 	if err != nil {
@@ -217,7 +217,7 @@ func (k *known) measure(ctx context.Context, r *topRow) {
 	}
 }
 
-// requests returns the number of unary calls, without those of operators.
+// requests returns the number of unary calls, except those of the Maintenance and Cluster services.
 func (f families) requests() (n float64, ok bool) {
 	for _, m := range f["grpc_server_started_total"].GetMetric() {
 		service := labelOf(m, "grpc_service")
@@ -243,8 +243,8 @@ func (f families) buckets(name string) map[float64]float64 {
 	return all
 }
 
-// quantile returns the value that a share q of the observations between two scrapes did not exceed, as Prometheus does: it
-// assumes that those in a bucket are spread evenly. ok is false without observations.
+// quantile estimates the q-quantile of the observations between two scrapes. Like Prometheus, it interpolates linearly
+// within a bucket. ok is false without observations.
 func quantile(q float64, before, now map[float64]float64) (value float64, ok bool) {
 	bounds := slices.Sorted(maps.Keys(now))
 	if len(bounds) == 0 {

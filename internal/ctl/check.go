@@ -99,7 +99,8 @@ func (t *tool) checkScaleCommand() *cobra.Command {
 	return cmd
 }
 
-// check runs a check under a prefix without keys, and deletes its keys afterwards.
+// check verifies that the prefix has no keys, calls run, and then deletes all keys under the
+// prefix.
 func (t *tool) check(ctx context.Context, flags *checkFlags, run func(context.Context, *client.Client) error) error {
 	if flags.prefix == "" {
 		return badArguments("--prefix must not be empty: every key below it is deleted afterwards")

@@ -21,7 +21,7 @@ type workload struct {
 	puts    int // 0 for as many as possible within lasts
 	lasts   time.Duration
 	keySize int
-	// patience limits the time of a put. A client that gets no answer ends.
+	// patience is the timeout of a put. A client stops after its first timeout.
 	patience time.Duration
 	bar      *progress // counts the puts
 }

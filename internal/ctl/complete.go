@@ -21,14 +21,14 @@ const (
 	completionTimeout = time.Second
 	// maxCandidates limits the keys that a shell is offered.
 	maxCandidates = 100
-	// completionPages limits the requests for them.
+	// completionPages limits the range requests for one completion of a key.
 	completionPages = 20
 )
 
-// candidates are the words that may stand in a place.
+// candidates are the possible completions of one argument or flag value.
 type candidates struct {
 	fixed []string
-	// ask returns those that a member knows and that begin with prefix.
+	// ask fetches candidates from a member. It may ignore prefix, because the results are filtered later.
 	ask func(ctx context.Context, c *client.Client, prefix string) ([]string, error)
 }
 
@@ -80,8 +80,9 @@ func (t *tool) completeArguments(root *cobra.Command) {
 	}
 }
 
-// completing returns the function that completes the arguments of a command. It is silent if the members do not answer in
-// time, or refuse the question. The words behind the last place are file names if command is set.
+// completing returns the function that completes the arguments of a command. places has the candidates for each position. If
+// command is set, further arguments complete as file names. If a request fails or times out, the function offers nothing and
+// prints no error.
 func (t *tool) completing(places []candidates, command bool) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		if len(args) >= len(places) {
@@ -113,16 +114,16 @@ func (t *tool) completing(places []candidates, command bool) cobra.CompletionFun
 	}
 }
 
-// isWord reports whether all shells can offer the text. The part behind a tab is a description. The script for zsh drops backslashes,
-// and cobra drops spaces at both ends: the word on the line would be another key.
+// isWord reports whether all shells can offer the text unchanged. The part after a tab is a description. The script for zsh
+// drops backslashes, and cobra trims spaces, so such a word would complete to a different key.
 func isWord(text string) bool {
 	word, _, _ := strings.Cut(text, "\t")
 	return word != "" && word == strings.TrimSpace(word) && !strings.Contains(word, `\`) &&
 		utf8.ValidString(word) && strings.IndexFunc(word, func(r rune) bool { return !unicode.IsPrint(r) }) < 0
 }
 
-// isSpecial reports whether a shell would not read the text as one word. Bash quotes a word that it completes, but not what
-// several words have in common: the name of a key could put a command on the line.
+// isSpecial reports whether the text has spaces or shell metacharacters. Bash quotes a unique completion, but not the common
+// prefix of several. A key's name could thus inject a command into the command line.
 func isSpecial(text string) bool {
 	word, _, _ := strings.Cut(text, "\t")
 	return strings.ContainsAny(word, " \"'`$;&|<>(){}[]*?!#~^")
@@ -133,7 +134,7 @@ func (t *tool) candidates(ctx context.Context, of candidates, prefix string) ([]
 		return of.fixed, nil
 	}
 	if g := &t.global; g.user != "" && g.password == "" && !strings.Contains(g.user, ":") {
-		return nil, nil // it would ask for the password
+		return nil, nil // connecting would prompt for the password
 	}
 	t.log = zap.NewNop()
 	t.global.format = "simple"
@@ -146,8 +147,8 @@ func (t *tool) candidates(ctx context.Context, of candidates, prefix string) ([]
 	return of.ask(ctx, c, prefix)
 }
 
-// listKeys returns keys. If there are more than a shell should offer, it returns only the next part of each, up to a slash, as
-// shells do with the names of files.
+// listKeys returns the keys with a prefix. If there are more than maxCandidates, it cuts each after the next slash, as
+// shells do with file names.
 func listKeys(ctx context.Context, c *client.Client, prefix string) ([]string, error) {
 	var found []string
 	for from, page := prefix, 0; page < completionPages && len(found) < maxCandidates; page++ {

@@ -36,8 +36,9 @@ func (t *tool) connectTo(ctx context.Context, endpoints []string) (*client.Clien
 	return newClient(ctx, c)
 }
 
-// connectForEach returns a client for calls to single endpoints (Status, HashKV, Defragment). One client has endpoints with
-// TLS, or without. So it has only those that agree with the first, but calls may go to all. The caller closes it.
+// connectForEach returns a client for calls to single endpoints (Status, HashKV, Defragment). A client cannot mix TLS and
+// plain endpoints, so it is configured only with those of the same kind as the first. These calls can still go to any
+// endpoint. The caller closes the client.
 func (t *tool) connectForEach(ctx context.Context, endpoints []string) (*client.Client, error) {
 	c, err := t.config(endpoints)
 	if err != nil {
@@ -161,7 +162,7 @@ func (t *tool) tls(endpoints []string) (*tls.Config, error) {
 	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: g.insecureSkipVerify}
 	if g.discoverySRV != "" {
-		// The SRV records are trusted only as far as their domain.
+		// SRV records can be forged, so the certificate must name the discovery domain.
 		c.ServerName = g.discoverySRV
 	}
 	if g.cacert != "" {
@@ -198,7 +199,7 @@ func (t *tool) credentials() (user, password string, err error) {
 	user, password, ok := strings.Cut(g.user, ":")
 	if !ok {
 		if password, err = t.readPassword("Password: "); err == nil {
-			// It is asked for once, even if a command makes several connections.
+			// Keep the password, so that a command with several connections prompts only once.
 			g.password = password
 		}
 	}
@@ -267,8 +268,7 @@ func (t *tool) run(ctx context.Context, do func(ctx context.Context, c *client.C
 	return do(ctx, c)
 }
 
-// every returns the endpoints for a command over several: those of all members if cluster is
-// set.
+// every returns the client URLs of all members if cluster is set, and otherwise the configured endpoints.
 func (t *tool) every(ctx context.Context, cluster bool) ([]string, error) {
 	if !cluster {
 		return t.endpoints(ctx)

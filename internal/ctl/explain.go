@@ -45,7 +45,7 @@ type explanation struct {
 	ValueSize      int         `json:"value_size"`
 	Lease          int64       `json:"lease,omitempty"`
 	TTL            int64       `json:"ttl,omitempty"`         // of the lease; -1 if it has ended
-	GrantedTTL     int64       `json:"granted-ttl,omitempty"` // as lease timetolive spells it
+	GrantedTTL     int64       `json:"granted-ttl,omitempty"` // same JSON name as in "lease timetolive"
 	LeaseError     string      `json:"lease_error,omitempty"`
 	KeyError       string      `json:"key_error,omitempty"` // the reason why the caller may not read the key
 	Read           *allowed    `json:"read,omitempty"`
@@ -116,7 +116,7 @@ func (t *tool) explainAccess(ctx context.Context, c *client.Client, key string, 
 		}
 		own, err := c.UserGet(ctx, name)
 		if err != nil {
-			return nil // e has a reason already
+			return nil // e.AccessError is already set
 		}
 		roles, users = own.Roles, []string{name}
 	}
@@ -162,7 +162,7 @@ func permitted(ctx context.Context, c *client.Client, key string, roles, users [
 	return of(client.PermRead), of(client.PermWrite), nil
 }
 
-// each calls do for all names, some at a time, and returns the first error.
+// each calls do for all names, up to 16 concurrently, and returns the first error.
 func each(names []string, do func(i int, name string) error) error {
 	const atOnce = 16
 	places := make(chan struct{}, atOnce)
@@ -184,7 +184,7 @@ func each(names []string, do func(i int, name string) error) error {
 	return nil
 }
 
-// permits reports whether one of the permissions includes what for a key.
+// permits reports whether one of the permissions grants this type of access to key.
 func permits(perms []*client.Permission, key string, what client.PermissionType) bool {
 	return slices.ContainsFunc(perms, func(p *client.Permission) bool {
 		from, end := string(p.Key), string(p.RangeEnd)
@@ -240,7 +240,7 @@ func leaseText(e *explanation) string {
 	return fmt.Sprintf("%s, %d of %d s remain", id, e.TTL, e.GrantedTTL)
 }
 
-// accessText returns the printed form of a or e.AccessError.
+// accessText formats the allowed roles and users, and e.AccessError if it is set.
 func (e *explanation) accessText(a *allowed) string {
 	text := ""
 	switch {

@@ -66,7 +66,7 @@ func variable(flag string) string {
 	return prefix + strings.ReplaceAll(strings.ToUpper(flag), "-", "_")
 }
 
-// alien has variables with the same prefix that belong to no flag.
+// alien lists the known ETCDCTL_ variables that belong to no flag.
 var alien = []string{prefix + "API", watchKeyVariable, watchEndVariable}
 
 // environment returns the value of a variable, or "".

@@ -104,7 +104,7 @@ func (t *tool) checkHealth(ctx context.Context, config client.Config, endpoint s
 	alarms, err := c.AlarmList(ctx)
 	switch {
 	case status.Code(err) == codes.Unimplemented, errors.Is(err, errs.PermissionDenied):
-		return nil // a member that cannot list alarms has none
+		return nil // if alarms are unsupported or may not be listed, the read alone decides
 	case err != nil:
 		return illness("Unable to fetch the alarm list: " + t.brief(err))
 	case len(alarms.Alarms) > 0:

@@ -62,7 +62,7 @@ type jsonTxn struct {
 	Responses []jsonResponse `json:"responses,omitempty"`
 }
 
-// jsonResponse has one level more than the message.
+// jsonResponse is a ResponseOp. Its oneof is nested in an additional object, "Response".
 type jsonResponse struct {
 	Response map[string]any // one entry, with the name in the .proto file
 }
@@ -127,7 +127,7 @@ func number(id uint64) any {
 	return id
 }
 
-// numberOrHex returns number, or a string of hex digits with --hex.
+// numberOrHex is like number, but returns a hexadecimal string if --hex is set.
 func (t *tool) numberOrHex(id uint64) any {
 	if id != 0 && t.global.hex {
 		return fmt.Sprintf("%x", id)

@@ -2,8 +2,8 @@ package ctl
 
 import "etcd.alt/client"
 
-// In the JSON of answers about leases, the fields of the header are beside the others, and the
-// names differ from the .proto files.
+// In the JSON of lease responses, the fields of the header are at the top level, and the names
+// differ from the .proto files.
 
 type jsonLeaseGrant struct {
 	*jsonHeader

@@ -2,8 +2,8 @@ package ctl
 
 import "etcd.alt/client"
 
-// jsonWatch has Go's names and includes empty fields. Events is null in a response that cancels
-// the watch.
+// jsonWatch uses the Go field names and includes empty fields. Events is null in a response
+// that cancels the watch.
 type jsonWatch struct {
 	Header          jsonHeader
 	Events          []jsonEvent

@@ -30,7 +30,7 @@ func parseLeaseID(args []string, missing string) (client.LeaseID, error) {
 	return client.LeaseID(id), nil
 }
 
-// leaseRefused returns err with the exit status of the read-only lease commands.
+// leaseRefused returns err with the exit status of a failed timetolive, keep-alive or list.
 func leaseRefused(err error) error { return &failure{exitConnection, err} }
 
 func (t *tool) leaseGrantCommand() *cobra.Command {

@@ -80,7 +80,7 @@ func (t *tool) runLocked(ctx context.Context, m *concurrency.Mutex, command []st
 		case err := <-ended:
 			return statusOf(err)
 		case s := <-signals:
-			// The terminal has sent it to the command, too.
+			// Do not forward SIGINT on a terminal, which sends it to the command itself.
 			if s != os.Interrupt || !t.onTerminal() {
 				_ = cmd.Process.Signal(s) // the command may have ended
 			}
@@ -98,7 +98,8 @@ func (t *tool) onTerminal() bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// statusOf returns the exit status for the end of a command, as a shell does.
+// statusOf converts the result of Cmd.Wait to an error with the exit status that a shell would
+// report.
 func statusOf(err error) error {
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) {

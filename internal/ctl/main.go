@@ -19,7 +19,7 @@ import (
 // tool is one run of etcdctl.
 type tool struct {
 	stdin   *bufio.Reader
-	input   io.Reader // the source for reads from stdin
+	input   io.Reader // the unbuffered reader beneath stdin
 	stdout  io.Writer
 	stderr  io.Writer
 	environ []string
@@ -67,7 +67,7 @@ func (t *tool) root() *cobra.Command {
 		Short:         "etcdctl talks to an etcd cluster.",
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		// completionCommand returns an error for an unknown shell.
+		// completionCommand replaces cobra's default, so that an unknown shell is an error.
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if err := t.readEnvironment(cmd.Root().PersistentFlags()); err != nil {
@@ -177,7 +177,7 @@ func (t *tool) report(err error) int {
 			return status
 		}
 	}
-	text := t.brief(err) // it may log
+	text := t.brief(err) // brief may log, so call it before the line is begun
 	paint(t.stderr, red, "Error:")
 	fmt.Fprintf(t.stderr, " %s\n", text)
 	var u *usageError
@@ -190,8 +190,8 @@ func (t *tool) report(err error) int {
 	return status
 }
 
-// brief returns the printed text of an error. The reason for a timeout is logged instead,
-// because scripts compare the bare text.
+// brief returns the text to print for an error. For a timeout or cancellation it returns the
+// bare context error, which scripts compare, and logs the details.
 func (t *tool) brief(err error) string {
 	for _, ended := range []error{context.DeadlineExceeded, context.Canceled} {
 		if errors.Is(err, ended) {

@@ -126,8 +126,7 @@ func (t *tool) memberAddCommand() *cobra.Command {
 	return cmd
 }
 
-// checkPeerURLs returns the reason why URLs are invalid. A member would only answer that they
-// are.
+// checkPeerURLs validates URLs locally, because a member's error omits why a URL is invalid.
 func checkPeerURLs(urls []string) error {
 	for _, text := range urls {
 		u, err := url.Parse(strings.TrimSpace(text))
@@ -149,8 +148,8 @@ func checkPeerURLs(urls []string) error {
 	return nil
 }
 
-// shownMemberAdd also prints the settings with which to start the new member, in the simple
-// format.
+// shownMemberAdd returns the output of member add. The simple format includes the settings with
+// which to start the new member.
 func (t *tool) shownMemberAdd(name string, r *client.MemberAddResponse) shown {
 	return shown{
 		simple: func(w io.Writer) {
@@ -179,7 +178,7 @@ func (t *tool) shownMemberAdd(name string, r *client.MemberAddResponse) shown {
 	}
 }
 
-// shownMembers prints that a member was changed.
+// shownMembers returns the output of member remove, update and promote.
 func (t *tool) shownMembers(id uint64, done string, h *client.ResponseHeader, members []*client.Member, message proto.Message) shown {
 	return shown{
 		simple: func(w io.Writer) { fmt.Fprintf(w, "Member %16x %s cluster %16x\n", id, done, h.GetClusterId()) },

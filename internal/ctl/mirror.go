@@ -19,7 +19,7 @@ const (
 	mirrorReport = 30 * time.Second // time between two totals on stdout
 	// mirrorBytes limits the size of a transaction, unless it has one operation. Members accept 1.5 MiB by default.
 	mirrorBytes = 1536 << 10
-	// mirrorOverhead is about the most that an operation takes beside its key and value.
+	// mirrorOverhead is a rough upper bound of an operation's encoded size without its key and value.
 	mirrorOverhead = 32
 )
 
@@ -43,12 +43,12 @@ func (m *mirror) delete(kv *client.KeyValue) change {
 // mirror copies the keys of one cluster to another, and then follows their changes.
 type mirror struct {
 	from, to  *client.Client
-	prefix    string // of the copied keys
+	prefix    string // only keys with this prefix are copied
 	rename    bool   // replace that prefix by newPrefix
 	newPrefix string
-	maxOps    int // in one transaction
+	maxOps    int // limit of operations per transaction
 	copied    atomic.Int64
-	bar       *progress // of the first copy
+	bar       *progress // progress of the initial copy
 }
 
 // destination has the flags for the cluster that receives the keys.
@@ -116,7 +116,7 @@ func (t *tool) reachOther(ctx context.Context, endpoint string, d destination) (
 	return other.reach(ctx)
 }
 
-// runMirror prints the number of copied keys until the mirror ends, normally by a signal.
+// runMirror runs the mirror until it fails or a signal arrives, and periodically prints the number of copied keys.
 func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 	reporting, stop := context.WithCancel(ctx)
 	var report sync.WaitGroup
@@ -146,7 +146,7 @@ func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 	return endedBy(ctx, m.follow(ctx, source.SyncUpdates(watching)))
 }
 
-// endedBy returns err, or nil if the end of ctx has caused it.
+// endedBy returns nil if ctx has ended, and otherwise err.
 func endedBy(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
@@ -177,7 +177,7 @@ func (m *mirror) copyAll(ctx context.Context, source *mirrors.Syncer) error {
 // follow copies changes. It writes the changes of one revision in one transaction, if
 // --max-txn-ops and the size allow it.
 func (m *mirror) follow(ctx context.Context, changes client.WatchChan) error {
-	places := map[string]int{} // in ops, by key
+	places := map[string]int{} // index in ops, by key
 	for res := range changes {
 		if err := res.Err(); err != nil {
 			return err

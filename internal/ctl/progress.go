@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// progress shows how much of a long work is done, as a bar on stderr. Without a terminal it shows nothing.
+// progress is a progress bar on stderr. Without a terminal it shows nothing.
 type progress struct {
 	to    *screen
 	of    string
@@ -54,7 +54,7 @@ func (p *progress) end() {
 	p.to = nil
 }
 
-// waiting shows what, with the elapsed time, on a terminal until end is called. It is for work of unknown size.
+// waiting shows a label and the elapsed time on a terminal until end is called. It is for work of unknown size.
 func (t *tool) waiting(what string) (end func()) {
 	to, ok := t.stderr.(*screen)
 	if !ok {

@@ -37,7 +37,7 @@ func (t *tool) shownRole(name string, r *client.AuthRoleGetResponse) shown {
 		simple: func(w io.Writer) {
 			read, write := rangesOf(r.Perm, client.PermRead), rangesOf(r.Perm, client.PermWrite)
 			if name == rootName && len(r.Perm) == 0 {
-				// The role root allows everything, without permissions.
+				// The role root has full access without explicit permissions.
 				read = []string{rangeText("", openEnd)}
 				write = read
 			}
@@ -61,7 +61,7 @@ func (t *tool) shownRole(name string, r *client.AuthRoleGetResponse) shown {
 	}
 }
 
-// rangesOf returns the ranges of the permissions that include what.
+// rangesOf returns the formatted ranges of the permissions that grant this type of access.
 func rangesOf(perms []*client.Permission, what client.PermissionType) (texts []string) {
 	for _, p := range perms {
 		if p.PermType != what && p.PermType != client.PermReadWrite {
@@ -76,7 +76,7 @@ func rangesOf(perms []*client.Permission, what client.PermissionType) (texts []s
 	return texts
 }
 
-// openEnd is the end of a range without an end.
+// openEnd is the range end that means no upper bound.
 const openEnd = "\x00"
 
 // rangeText returns the printed form of a range.

@@ -70,8 +70,8 @@ func (s *scraper) scrape(ctx context.Context) (families, error) {
 
 func (s *scraper) close() { s.client.CloseIdleConnections() }
 
-// sum returns the sum of a family's counters and gauges with a label of this value; label may be "". ok is false
-// if there are none.
+// sum adds up a family's counters and gauges in which label has this value, or all of them if label is "". ok is
+// false if none match.
 func (f families) sum(name, label, value string) (sum float64, ok bool) {
 	for _, m := range f[name].GetMetric() {
 		if label == "" || labelOf(m, label) == value {

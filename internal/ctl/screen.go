@@ -11,19 +11,18 @@ import (
 	"golang.org/x/term"
 )
 
-// screen writes text to a terminal. It escapes control characters, so that keys, values and names of
-// others cannot change what the terminal shows or does. Output that is no terminal is not changed, because
-// programs read it.
+// screen writes text to a terminal. It escapes control characters, so that untrusted keys, values and names
+// cannot control the terminal. Output to files and pipes is not escaped, because programs read it.
 type screen struct {
 	file   *os.File
 	colour bool
 
 	mu   sync.Mutex
-	part []byte // the beginning of a character whose rest was not written yet
+	part []byte // an incomplete UTF-8 sequence from the end of the last Write
 }
 
-// screenOf returns the terminal behind w, nil if there is none. Without NO_COLOR, and unless the terminal is a
-// dumb one, it has colours.
+// screenOf returns a screen for w, or nil if w is not a terminal. It uses colours unless NO_COLOR is set or
+// TERM is "dumb".
 func (t *tool) screenOf(w io.Writer) *screen {
 	f, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
@@ -54,7 +53,7 @@ func (s *screen) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// appendSafe appends the character r, with the bytes raw, or its escaped form.
+// appendSafe appends the character r, escaped if it is unsafe for a terminal. raw has its original bytes.
 func appendSafe(to []byte, r rune, raw []byte) []byte {
 	switch {
 	case r == '\n' || r == '\t':
@@ -95,7 +94,7 @@ func (s *screen) flush() {
 	s.part = nil
 }
 
-// control writes control sequences of this program.
+// control writes this program's own control sequences, without escaping them.
 func (s *screen) control(sequence string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

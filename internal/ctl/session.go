@@ -13,7 +13,8 @@ import (
 )
 
 // inSession runs do in a session with this TTL in seconds, and closes the session afterwards.
-// The context of do also ends with the session; the error is then lost.
+// If the session expires, inSession cancels the context of do and returns the error passed as
+// lost.
 func (t *tool) inSession(ctx context.Context, ttl int, lost error, do func(ctx context.Context, s *concurrency.Session) error) error {
 	c, s, err := t.openSession(ctx, ttl)
 	if err != nil {
@@ -31,7 +32,7 @@ func (t *tool) inSession(ctx context.Context, ttl int, lost error, do func(ctx c
 	})
 	err = do(inside, s)
 	if errors.Is(err, errs.PermissionDenied) {
-		err = errs.PermissionDenied // omits a failure to leave the queue: the key ends with the session
+		err = errs.PermissionDenied // drops the error of deleting the waiter's key; closing the session deletes it
 	}
 	end(nil)
 	watching.Wait()
@@ -44,7 +45,7 @@ func (t *tool) inSession(ctx context.Context, ttl int, lost error, do func(ctx c
 	closed := s.Close(short)
 	switch {
 	case errors.Is(closed, errs.LeaseNotFound):
-		return lost // no other error has the reason
+		return lost // the lease had already ended, and only Close has noticed
 	case err != nil:
 		if closed != nil {
 			t.log.Warn("failed to revoke the lease; its keys are deleted when it expires", zap.Error(closed))

@@ -32,8 +32,8 @@ func (t *tool) checkFormat() error {
 	return nil
 }
 
-// show writes s to stdout in the selected format. An unsupported format is an error only now,
-// when the command has done its work.
+// show writes s to stdout in the selected format. A format that the command does not support is
+// detected only here, after the command has done its work.
 func (t *tool) show(s shown) error {
 	w := bufio.NewWriter(t.stdout)
 	write := s.writer(t.global.format)

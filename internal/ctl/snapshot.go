@@ -74,8 +74,8 @@ func (t *tool) saveSnapshot(ctx context.Context, path string) error {
 	return nil
 }
 
-// beginSnapshot begins a snapshot. The first part may take long, because the member checks its store before. Without a
-// connection for --command-timeout, the call fails.
+// beginSnapshot opens a snapshot stream. The first chunk may take long, because the member checks its store first. The call
+// fails if the client stays disconnected for --command-timeout.
 func (t *tool) beginSnapshot(ctx context.Context, c *client.Client) (*client.Snapshot, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	waiting, begun := context.WithCancel(ctx)
@@ -112,7 +112,7 @@ func (t *tool) watchConnection(ctx context.Context, c *client.Client) error {
 	}
 }
 
-// reachPause is the pause between two looks at the connection.
+// reachPause is the pause between two checks of the connection.
 const reachPause = 100 * time.Millisecond
 
 // writeWhole writes a snapshot to a file that gets its name only when it is complete and
@@ -165,8 +165,8 @@ func (t *tool) writeWhole(path string, s io.Reader, size int64) (err error) {
 	return nil
 }
 
-// steadyFile makes the system write its content to the disk in steps. The sync of a large file at once would make a member on
-// the same disk wait.
+// steadyFile starts writeback after every writebackStep bytes. Syncing a large file all at once would stall a member on the
+// same disk.
 type steadyFile struct {
 	*os.File
 	written, begun int64

@@ -16,7 +16,7 @@ import (
 	"etcd.alt/internal/display"
 )
 
-// firstPause is the time between the first two looks at the members. Rates need two.
+// firstPause is the time between the first two polls of the members. Rates are known only after the second.
 const firstPause = time.Second
 
 func (t *tool) topCommand() *cobra.Command {
@@ -67,9 +67,9 @@ func (t *tool) runTop(ctx context.Context, b *board, count int, pause time.Durat
 	case t.global.format != "simple":
 		live = nil
 	case terminal && !t.global.debug:
-		t.level.SetLevel(zap.FatalLevel) // lines of the log would shift the table, which has the errors
+		t.level.SetLevel(zap.FatalLevel) // log lines would shift the table, which shows the errors anyway
 	}
-	height := 0 // of the table on the terminal
+	height := 0 // lines of the table that was drawn last
 	for n := 0; ; {
 		began := time.Now()
 		rows := b.look(ctx)
@@ -136,7 +136,7 @@ func (r *topRow) cells() []string {
 	}
 }
 
-// shortDuration returns a duration with three digits.
+// shortDuration formats a duration with three significant digits.
 func shortDuration(d time.Duration) string {
 	for unit := time.Duration(1); ; unit *= 10 {
 		if d/unit < 1000 {

@@ -19,17 +19,17 @@ type txnText struct {
 	success, failure []txnOp
 }
 
-// txnOp is an operation and the output of its answer.
+// txnOp is a parsed operation with its output options.
 type txnOp struct {
 	op         client.Op
 	valuesOnly bool
-	ignores    bool // arguments of a put
+	ignores    bool // a put has extra arguments, which are ignored
 }
 
 func (t *tool) txnCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "txn [options]",
-		Aliases: []string{"t"}, // it was a unique prefix before there was top
+		Aliases: []string{"t"}, // "t" was a unique prefix before the command top was added
 		Short:   "Run a transaction from stdin",
 		Long: `Run a transaction from stdin.
 
@@ -75,8 +75,8 @@ func ops(list []txnOp) []client.Op {
 	return all
 }
 
-// writtenLonger is how much longer the text of a transaction may be than its request: a byte
-// may be written as \x00, and the request has no flags.
+// writtenLonger is the factor by which the text of a transaction may exceed the request limit.
+// The text is longer because it has flags, and escapes such as \x00.
 const writtenLonger = 8
 
 // readTxn reads the three parts of a transaction.
@@ -121,7 +121,8 @@ func (t *tool) readOps(left *int) ([]txnOp, error) {
 	return all, err
 }
 
-// readPart reads lines up to an empty one. left limits the bytes.
+// readPart calls take for each line up to an empty one. It deducts the bytes read from *left,
+// and fails if they exceed it.
 func (t *tool) readPart(left *int, take func(line string) error) error {
 	for {
 		line, err := t.readLine(*left)

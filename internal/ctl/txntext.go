@@ -110,8 +110,8 @@ func splitArguments(line string) ([]string, error) {
 	return args, nil
 }
 
-// startsWithSpace decodes the first character, because a single byte of another character may
-// look like white space.
+// startsWithSpace reports whether s begins with white space. It decodes a whole rune, because
+// one byte of a multi-byte character may look like white space.
 func startsWithSpace(s string) bool {
 	r, _ := utf8.DecodeRuneInString(s)
 	return unicode.IsSpace(r)

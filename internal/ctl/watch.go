@@ -47,7 +47,7 @@ const (
 )
 
 // watchArguments returns the keys from args or the environment variables, and the command after
-// the separator. dash is the index of the separator in args, or negative.
+// "--". dash is the number of args before "--", or negative if there was none.
 func (t *tool) watchArguments(args []string, dash int) (keys, command []string, err error) {
 	if dash >= 0 {
 		args, command = args[:dash], args[dash:]

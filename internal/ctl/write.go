@@ -20,7 +20,7 @@ func (t *tool) bytesText(b []byte) string {
 	return s.String()
 }
 
-// idText returns an ID for the format fields.
+// idText formats an ID for --write-out=fields.
 func (t *tool) idText(id uint64) string {
 	if t.global.hex {
 		return fmt.Sprintf("%x", id)
@@ -40,7 +40,7 @@ func writeRows(w io.Writer, rows [][]string) {
 	}
 }
 
-// fieldHeader writes a header in the format fields, or nothing for nil.
+// fieldHeader writes a header for --write-out=fields, or nothing if h is nil.
 func (t *tool) fieldHeader(w io.Writer, h *client.ResponseHeader) {
 	if h == nil {
 		return

@@ -5,17 +5,18 @@ package descriptors
 import "fmt"
 
 const (
-	// for the member itself; upstream reserves the same number
+	// least is the minimum number of descriptors reserved for the member itself, as in upstream.
 	least = 150
 	// own covers the log, certificates, dialed members and files that are open for a moment.
 	own = 50
-	// mostTables is how many tables a store keeps open if it may.
+	// mostTables is how many table files a store keeps open if the limit allows it.
 	mostTables = 1000
-	// fewestTables is the engine's least.
+	// fewestTables is the lowest limit of open files that the storage engine supports.
 	fewestTables = 74
 )
 
-// Shares are the bounds that together stay within the limit of the process.
+// Shares divides the descriptor limit of the process. Each share has a minimum, so their sum can exceed
+// a low limit.
 type Shares struct {
 	// Tables is how many files one store keeps open. While a snapshot is installed there are two stores.
 	Tables int

@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// Table is rows of cells under a header. It is drawn with lines, the header centred and in
-// upper case, the cells to the right.
+// Table has rows of cells under a header. It is drawn with borders. The header is centred and
+// in upper case, and the cells are right-aligned.
 type Table struct {
 	Header []string
 	Rows   [][]string

@@ -16,9 +16,9 @@ type Histogram struct {
 	lanes  []lane
 }
 
-// lane is a share of the counts, as long as five cache lines of 64 bytes.
+// lane is one shard of the counts, padded to five cache lines of 64 bytes.
 type lane struct {
-	counts [maxBounds + 1]atomic.Uint64 // each of its own bucket; the last has all above the bounds
+	counts [maxBounds + 1]atomic.Uint64 // per bucket, not cumulative; the last is the overflow bucket
 	sum    atomic.Int64
 	_      [4]uint64
 }
@@ -41,7 +41,7 @@ func New(lanes int, bounds []time.Duration) *Histogram {
 	return &Histogram{lanes: make([]lane, lanes), bounds: bounds}
 }
 
-// Observe counts one duration. on selects a lane, and may be any number.
+// Observe counts one duration. The argument on selects the lane, modulo the number of lanes.
 func (h *Histogram) Observe(on uint32, d time.Duration) { h.ObserveMany(on, d, 1) }
 
 // ObserveMany counts n durations, d each.

@@ -35,7 +35,7 @@ func (h *Header) Size() int {
 func (h *Header) AppendTo(b []byte) []byte {
 	b = protowire.AppendTag(b, 1, protowire.BytesType)
 	at := len(b)
-	b = append(b, 0) // the size: four varints have less than 128 bytes
+	b = append(b, 0) // length, set below; four varint fields are under 128 bytes, so one byte suffices
 	b = AppendUint(b, 1, h.Cluster)
 	b = AppendUint(b, 2, h.Member)
 	b = AppendUint(b, 3, uint64(h.Revision))

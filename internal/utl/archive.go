@@ -14,8 +14,8 @@ import (
 	"etcd.alt/internal/archive"
 )
 
-// fromArchive makes a snapshot file of a moment in an archive. The file is in a directory of its own beside the data
-// directory, which the caller deletes.
+// fromArchive writes a snapshot file of the archived state at --revision or --time. The file is in a temporary directory
+// beside the data directory. The caller deletes the temporary directory.
 func (t *tool) fromArchive(r *restore) (path string, err error) {
 	moment, err := r.moment()
 	if err != nil {
@@ -71,7 +71,7 @@ func (r *restore) moment() (m archive.Moment, err error) {
 	return m, nil
 }
 
-// memberArchive returns the archive of a member: the directory itself, or the only one in it.
+// memberArchive returns the archive directory of one member: dir if it contains files, otherwise its only subdirectory.
 func memberArchive(dir string) (string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -107,7 +107,7 @@ func archivedSince(dir string) (oldest time.Time) {
 	for _, e := range entries {
 		var index, revision, seconds int64
 		if n, _ := fmt.Sscanf(e.Name(), "base-%x-%d-%d.db", &index, &revision, &seconds); n < 3 || filepath.Ext(e.Name()) != ".db" {
-			continue // also a file that is not complete
+			continue // not a base snapshot, or an incomplete one
 		}
 		if made := time.Unix(seconds, 0); oldest.IsZero() || made.Before(oldest) {
 			oldest = made

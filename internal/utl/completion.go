@@ -8,7 +8,7 @@ import (
 	"etcd.alt/internal/completion"
 )
 
-// addCompletion adds the command that prints completion scripts. Call it when root has its output.
+// addCompletion adds the command that prints completion scripts. Call it after root.SetOut.
 func (t *tool) addCompletion(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	if bash, _, err := root.Find([]string{"completion", "bash"}); err == nil {

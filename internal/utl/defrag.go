@@ -56,7 +56,8 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 // lockRetry is the pause before a locked directory is tried again.
 const lockRetry = 100 * time.Millisecond
 
-// openMember opens the data of a member that has stopped. It waits for one that is about to stop.
+// openMember opens the data of a stopped member. If the directory is locked, it retries until
+// --timeout.
 func (t *tool) openMember(dir, log string) (*datadir.Data, error) {
 	if _, err := os.Stat(dir); err != nil {
 		return nil, err

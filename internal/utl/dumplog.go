@@ -49,7 +49,7 @@ files have the hashes of passwords, as the log of the member does.`,
 	return cmd
 }
 
-// readLog reads the log of a member that has stopped. It waits for one that is about to stop.
+// readLog reads the log of a stopped member. If the directory is locked, it retries until --timeout.
 func (t *tool) readLog(dir, log string) (*wal.Content, error) {
 	for until := time.Now().Add(t.timeout); ; time.Sleep(lockRetry) {
 		content, err := datadir.ReadLog(vfs.Default, dir, log)
@@ -86,7 +86,7 @@ func (t *tool) printEntries(entries []*raftpb.Entry) error {
 	return out.Flush()
 }
 
-// writeUpstreamLog makes a directory with the log of upstream's etcd.
+// writeUpstreamLog writes c to dir in upstream's WAL format. dir must be empty or absent.
 func (t *tool) writeUpstreamLog(c *wal.Content, dir string) error {
 	if names, err := os.ReadDir(dir); len(names) > 0 {
 		return fmt.Errorf("--upstream-wal %q is not empty", dir)
@@ -98,7 +98,7 @@ func (t *tool) writeUpstreamLog(c *wal.Content, dir string) error {
 		return err
 	}
 	log := &upstream.Log{ClusterID: c.ClusterID, MemberID: c.MemberID, Entries: c.Entries, HardState: c.HardState}
-	// The log does not have the members at its beginning. Logs of upstream before 3.5 do not have them either.
+	// The initial snapshot record has no ConfState, as in upstream's logs before 3.5.
 	if err := upstream.WriteLog(fs, dir, log, &raftpb.SnapshotMetadata{Index: &c.Prev.Index, Term: &c.Prev.Term}); err != nil {
 		return err
 	}

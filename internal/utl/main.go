@@ -62,8 +62,8 @@ func Main(args []string, stdout, stderr io.Writer) int {
 	return status
 }
 
-// refuseUnknown returns an error if args has an unknown command of a group. The library prints the help of the group, and
-// reports success.
+// refuseUnknown returns an error if args names an unknown subcommand of a group. Cobra would print the help of the group
+// and report success.
 func refuseUnknown(root *cobra.Command, args []string) error {
 	group, rest, err := root.Find(args)
 	if err != nil || !group.HasSubCommands() || group.ParseFlags(rest) != nil {

@@ -54,7 +54,8 @@ The old data stays in the directory.`,
 		if err := migrate(o); err != nil {
 			return &failure{exitError, err}
 		}
-		// Each conversion renames a directory, also the end of one that was cut short.
+		// Every conversion renames a directory, even a resumed one. Unchanged names mean that
+		// nothing was converted.
 		same := func(a, b fs.DirEntry) bool { return a.Name() == b.Name() }
 		if after, err := os.ReadDir(*dir); err == nil && !*back && slices.EqualFunc(before, after, same) {
 			t.log.Info("nothing to convert: the data directory has no data of upstream's etcd", zap.String("data-dir", *dir))

@@ -9,14 +9,15 @@ import (
 	"etcd.alt/internal/display"
 )
 
-// column is a value that a command prints, with its name in fields and in tables.
+// column is a value that a command prints, with its names in the formats "fields" and "table".
 type column struct {
 	field, header string
 	value         any // as the format "fields" prints it
 	text          string
 }
 
-// show writes one row in the selected format. JSON prints message.
+// show writes the columns as one row in the selected format. For JSON, it encodes message
+// instead.
 func (t *tool) show(columns []column, message any) error {
 	var row, header []string
 	for _, c := range columns {

@@ -79,7 +79,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 	return cmd
 }
 
-// check completes the settings, and finds the members.
+// check validates the flags, fills in defaults, and derives the members from --initial-cluster.
 func (r *restore) check(ctx context.Context) error {
 	if (r.options.BumpRevision > 0) != r.options.MarkCompacted {
 		return &failure{exitArguments, errors.New("--mark-compacted and --bump-revision must be given together: the first needs a revision above 0 to add")}
@@ -127,7 +127,8 @@ func (t *tool) restore(path string, r *restore) (err error) {
 	return nil
 }
 
-// make makes the data directory. It leaves data that another process has made there since check.
+// make creates the data directory. If another process has put data there since check, it fails
+// and keeps that data.
 func (r *restore) make(file *backup.File) error {
 	_, self, err := r.cluster.Members(context.Background())
 	if err != nil {

@@ -1,5 +1,5 @@
-// Command manual writes what belongs to installed programs beside them: a page of the manual for each
-// program, and completions for three shells. Both come from the programs alone, which it runs. It writes
+// Command manual generates a man page and completions for three shells for each program. It derives both
+// from the output of the programs, which it runs. It writes
 //
 //	share/man/man1/PROGRAM.1
 //	share/bash-completion/completions/PROGRAM
@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// programs has the line of each program in the list of manual pages.
+// programs has the one-line description of each program, for the NAME section of its man page.
 var programs = map[string]string{
 	"etcd":    "distributed key-value store",
 	"etcdctl": "command line for etcd clusters",
@@ -83,7 +83,7 @@ func write(file, text string) error {
 	return os.WriteFile(file, []byte(text), 0o644)
 }
 
-// A program is asked for its help and its completions.
+// A program is a binary that is run to get its help and its completions.
 type program struct{ file, name string }
 
 func (p program) output(args ...string) (string, error) {

@@ -77,8 +77,8 @@ type command struct {
 	help []block
 }
 
-// commands returns the commands that a help text lists, and theirs. Commands that only have others are
-// left out.
+// commands returns the commands that a help text lists, recursively. A command with subcommands is
+// replaced by them.
 func (p program) commands(parent []string, help []block) ([]command, error) {
 	list := section(help, "Commands", "Available Commands")
 	if p.name == "etcd" && parent == nil {
@@ -107,10 +107,11 @@ func (p program) commands(parent []string, help []block) ([]command, error) {
 	return all, nil
 }
 
-// pointer is a line of a help text that names another one, which is on the same page.
+// pointer matches lines that refer to another help text. They are omitted, because the man page includes
+// that text.
 var pointer = regexp.MustCompile(`^(More about a command|Options of all commands|Use "\w+ \[command\] --help")`)
 
-// format writes blocks. Headings get the macro level.
+// format writes blocks in man(7) format. level is the macro for headings: ".SH" or ".PP".
 func format(w *strings.Builder, level string, blocks []block) {
 	before := heading
 	for i, b := range blocks {
@@ -164,7 +165,7 @@ func emptySection(blocks []block) bool {
 
 var special = strings.NewReplacer(`\`, `\e`, `-`, `\-`)
 
-// escape writes text so that man(7) prints it as it is.
+// escape returns text escaped so that man(7) prints it literally.
 func escape(text string) string {
 	text = special.Replace(text)
 	if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {

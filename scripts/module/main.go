@@ -4,7 +4,7 @@
 //	proxy/                   a folder for GOPROXY=file://..., with this module alone
 //	etcd.alt-VERSION.tar.gz  the same, to copy elsewhere
 //
-// VERSION is the pseudo-version of the commit: its time and the begin of its hash.
+// VERSION is the pseudo-version of the commit: its time and a prefix of its hash.
 package main
 
 import (
@@ -60,7 +60,7 @@ func run(folder string) error {
 		return err
 	}
 	proxy := filepath.Join(folder, "proxy")
-	if err := os.RemoveAll(proxy); err != nil { // of an older version
+	if err := os.RemoveAll(proxy); err != nil { // it may hold an older version
 		return err
 	}
 	if err := os.MkdirAll(filepath.Join(proxy, path, "@v"), 0o755); err != nil {
@@ -113,7 +113,7 @@ func contents(root, commit string, version module.Version, at time.Time) ([]file
 	prefix := path + "/@v/" + version.Version
 	return []file{
 		{path + "/@latest", info},
-		{path + "/@v/list", nil}, // has no pseudo-versions
+		{path + "/@v/list", nil}, // empty, because pseudo-versions are not listed
 		{prefix + ".info", info},
 		{prefix + ".mod", []byte(mod)},
 		{prefix + ".zip", source},
@@ -143,7 +143,7 @@ func archive(root, commit string, version module.Version) ([]byte, error) {
 	return zipped.Bytes(), err
 }
 
-// pack writes an archive that depends only on the files and on at.
+// pack writes a reproducible tar.gz of the files, with at as their modification time.
 func pack(name string, files []file, at time.Time) error {
 	var out bytes.Buffer
 	compressed := gzip.NewWriter(&out)

@@ -71,8 +71,8 @@ func platform(to io.Writer) error {
 	return nil
 }
 
-// linked returns the build of the first program, and the modules of all, each once, in the order of their
-// paths.
+// linked returns the build info of the first program, and the dependencies of all programs, sorted by
+// path and without duplicates.
 func linked(folder string, programs []string) (main *debug.BuildInfo, modules []debug.Module, err error) {
 	seen := map[string]debug.Module{}
 	for _, p := range programs {

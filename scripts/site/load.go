@@ -21,7 +21,7 @@ type site struct {
 	files map[string]bool // other files that pages link to
 }
 
-// page is a page, parsed.
+// page is a parsed Markdown file.
 type page struct {
 	path    string
 	title   string
@@ -96,7 +96,7 @@ func parse(name string, source []byte) *page {
 	return p
 }
 
-// link returns where a link leads in the repository, nil for other addresses.
+// link resolves a link to a path in the repository. It returns nil for an external URL.
 func (p *page) link(n *ast.Link, line int) *link {
 	target := string(n.Destination)
 	if strings.Contains(target, "://") || strings.HasPrefix(target, "mailto:") {
@@ -109,7 +109,7 @@ func (p *page) link(n *ast.Link, line int) *link {
 	return &link{n, line, path.Join(path.Dir(p.path), target), anchor}
 }
 
-// plain returns the text of a node without its format.
+// plain returns the text of a node without markup.
 func plain(n ast.Node, source []byte) string {
 	var b strings.Builder
 	_ = ast.Walk(n, func(n ast.Node, entering bool) (ast.WalkStatus, error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/yuin/goldmark/ast"
 )
 
-// section is what the search finds: a heading and the text below it.
+// section is an entry of the search index: a heading and the text below it.
 type section struct {
 	Page    string `json:"page"`
 	Heading string `json:"heading"`

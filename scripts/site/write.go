@@ -60,7 +60,7 @@ func (s *site) address(name string) string {
 	return "index.html" // a folder
 }
 
-// relative returns the address of one file of the site for a page of it.
+// relative returns the relative URL between two addresses of the site.
 func relative(from, to string) string {
 	return strings.Repeat("../", strings.Count(from, "/")) + to
 }
@@ -110,7 +110,7 @@ func (s *site) write(to string) error {
 	if err != nil {
 		return err
 	}
-	// A script works without a server, too. A page on the disk may not fetch JSON.
+	// The search index is a script, because a page that is opened from disk cannot fetch JSON.
 	if err := save(to, "sections.js", fmt.Appendf(nil, "const sections = %s;\n", sections)); err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (s *site) writePage(folder string, p *page) error {
 			to += "#" + l.anchor
 		}
 		l.node.Destination = []byte(to)
-		if target := s.pages[l.target]; target != nil && plain(l.node, p.source) == path.Base(l.target) { // the name of a file
+		if target := s.pages[l.target]; target != nil && plain(l.node, p.source) == path.Base(l.target) { // replace a file name as link text by the page's title
 			l.node.RemoveChildren(l.node)
 			l.node.AppendChild(l.node, ast.NewString([]byte(target.title)))
 		}
