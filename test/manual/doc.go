@@ -1,8 +1,8 @@
 // Package manual runs the commands on the pages of docs/, as a reader would type them.
 //
 // Each page is one script. Indented blocks and fenced blocks with the language sh are commands. "etcd" starts a
-// member or a proxy in the background, as in a terminal of its own. Before a client calls, it waits until all
-// members serve. If the page starts none before that, one runs at localhost:2379 and 10.0.0.1:2379. Addresses are
+// member or a proxy in the background, as in a terminal of its own. Before a client command, the script waits until
+// all members serve. If the page starts none before that, one runs at localhost:2379 and 10.0.0.1:2379. Addresses are
 // replaced by free ones of the loopback, and folders such as /var/lib/etcd by temporary ones. The user types the
 // password "secret" whenever a command asks for one, and repeats a change of the members while the cluster or a
 // learner is not ready for it.
@@ -10,7 +10,7 @@
 // These blocks are not run: commands on the source, such as "make test", commands that change the machine, such as
 // sudo and docker, and transcripts of a terminal, which begin with "$ ".
 //
-// A script in the folder setup may run before the page of its name.
+// If the folder setup has a script named after a page, that script runs before the page.
 //
 // A fenced block with the language text is what the commands before it print. "…" stands for anything; IDs, times
 // and sizes may differ. An ID that is printed replaces that of the page in later commands.
@@ -28,7 +28,7 @@
 //	<!-- on: m2 -->       the commands run on another machine than m1: its /var/lib/etcd is another one
 //	<!-- file: NAME -->   the block is the contents of a file
 //	<!-- commands -->     the first column of the table has commands
-//	<!-- not run: WHY --> the block is not run: it needs something that the test has not
+//	<!-- not run: WHY --> the block is not run: it needs something that the test lacks
 //
 // These comments stand by themselves:
 //

@@ -94,8 +94,8 @@ func (a *Authority) Revoke(certFiles ...string) (crlFile string) {
 	return a.write("crl", "X509 CRL", der)
 }
 
-// Client returns the TLS settings of a client that trusts the CA and has a certificate; none if
-// certFile is empty.
+// Client returns the TLS settings of a client that trusts the CA and, unless certFile is empty,
+// presents that certificate.
 func (a *Authority) Client(certFile, keyFile string) *tls.Config {
 	a.t.Helper()
 	c := &tls.Config{RootCAs: Trusting(a.t, a.File()), ServerName: "localhost"}

@@ -20,7 +20,7 @@ func Collector(t testing.TB, answer func(*tracepb.TracesData) error) (address st
 		ServiceName: "opentelemetry.proto.collector.trace.v1.TraceService",
 		HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{{MethodName: "Export", Handler: func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-			got := &tracepb.TracesData{} // it has the fields of the request
+			got := &tracepb.TracesData{} // has the same fields as the export request
 			if err := decode(got); err != nil {
 				return nil, err
 			}

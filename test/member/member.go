@@ -35,7 +35,7 @@ type Member struct {
 	err    error         // the error of the process; set before exited is closed
 }
 
-// patience is how long a member may take to serve. It needs a small part of it, unless the machine is very busy.
+// patience is how long a member may take to start serving. It is generous, to allow for a very busy machine.
 const patience = 2 * time.Minute
 
 // New builds etcd and returns a stopped member, like Of.
@@ -146,8 +146,7 @@ func (m *Member) Resume() {
 	require.NoError(m.t, m.cmd.Process.Signal(syscall.SIGCONT))
 }
 
-// Dial returns a connection, which the caller closes. It reconnects quickly when the member
-// returns.
+// Dial returns a connection, which the caller closes. It reconnects quickly after the member restarts.
 func (m *Member) Dial() *grpc.ClientConn {
 	m.t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+m.address,

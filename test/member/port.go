@@ -27,11 +27,10 @@ var block struct {
 	sync.Mutex
 	owner net.Listener // on the first port; nil before the first call of Address
 	first int
-	used  int // ports, with the first one
+	used  int // the number of ports used, including the first
 }
 
-// Address returns an address of the loopback that is free, and that neither this process nor another one that runs has
-// got from Address.
+// Address returns a free loopback address that it has not returned before, in this or any other running process.
 func Address() (string, error) {
 	block.Lock()
 	defer block.Unlock()

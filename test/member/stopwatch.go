@@ -8,17 +8,18 @@ import (
 
 const (
 	stopwatchPause = 10 * time.Millisecond
-	// onTime is how late a pause may end on a machine that has time.
+	// onTime is how late a pause may end on an idle machine.
 	onTime = 2 * time.Millisecond
 )
 
-// Stopwatch returns a function for the time since its call, less the delays by a busy machine: the
-// sum by which short pauses of this process were too long. Tests compare it with upper limits.
+// Stopwatch returns a function that reports the elapsed time minus the delays caused by a busy
+// machine. The delays are measured as the total overrun of repeated short sleeps. Tests compare
+// the result with upper limits.
 func Stopwatch(t testing.TB) (took func() time.Duration) {
 	t.Helper()
 	began := time.Now()
 	var mu sync.Mutex
-	delays, pause := time.Duration(0), began // pause is the beginning of the present one
+	delays, pause := time.Duration(0), began // pause is when the current sleep began
 	late := func(now time.Time) time.Duration {
 		if by := now.Sub(pause) - stopwatchPause; by > onTime {
 			return by
@@ -45,6 +46,6 @@ func Stopwatch(t testing.TB) (took func() time.Duration) {
 		mu.Lock()
 		defer mu.Unlock()
 		now := time.Now()
-		return now.Sub(began) - delays - late(now) // the test may run before the pause has ended
+		return now.Sub(began) - delays - late(now) // the current sleep may be overdue, too
 	}
 }

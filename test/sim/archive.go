@@ -21,12 +21,12 @@ import (
 )
 
 // Every fourth cluster has archives. Each host has an archive on a disk of its own, which can fail
-// without the member. At the end, random revisions are restored and compared with the model. An
-// archive may lack only the entries that its member got with a snapshot of the leader.
+// while the member keeps running. At the end, random revisions are restored and compared with the
+// model. An archive may lack only the entries that its member got with a snapshot of the leader.
 
 const (
 	archiveDir       = "archive"
-	archiveBase      = 80 * time.Second // between two bases
+	archiveBase      = 80 * time.Second // the interval between base snapshots
 	archiveRetention = time.Minute
 	archiveSegment   = 8 << 10
 	// restores is the number of random revisions that are restored from each archive, in addition
@@ -38,9 +38,9 @@ const (
 type hostArchive struct {
 	*archive.Writer
 	disk    *disk.FS
-	fault   func(disk.Op, string) error // of the disk; nil for none
-	reached uint64                      // the newest entry that was in the archive
-	missing [][2]uint64                 // the entries that may have come with a snapshot
+	fault   func(disk.Op, string) error // the fault injected into disk; nil for none
+	reached uint64                      // the highest index archived so far
+	missing [][2]uint64                 // index ranges that a snapshot may have skipped
 	based   bool                        // a base was made
 	owner   archive.Owner
 }
@@ -51,7 +51,8 @@ func (c *Cluster) archives() bool { return c.seed%4 == 2 }
 // keptEntries is small, so that followers need entries that a leader has not read from its disk.
 const keptEntries = 10
 
-// kept returns how many entries a host keeps for others when it starts. The archive may need all.
+// kept returns how many applied entries a starting host loads for followers. With archives it
+// returns 0, meaning all, because the archive may need them.
 func (c *Cluster) kept() uint64 {
 	if c.archives() {
 		return 0
@@ -83,7 +84,7 @@ func (c *Cluster) archiveDelay(least, most time.Duration) time.Duration {
 	return least + time.Duration(c.archiveRand.Int64N(int64(most-least)))
 }
 
-// date returns the time of day.
+// date returns the simulated wall-clock time.
 func (c *Cluster) date() time.Time { return time.Unix(1_800_000_000, 0).Add(c.clock.now) }
 
 // archiveLog returns a logger for the archive that writes to the trace.
@@ -128,7 +129,8 @@ func (h *host) writeArchive() {
 	}
 }
 
-// intrude lets another member with the same ID start beside this one, with the same folder. It must be refused.
+// intrude opens a second writer on the archive's folder, as a duplicate of the member would. Its write must
+// fail.
 func (h *host) intrude() {
 	other := archive.Options{
 		FS: h.archive.disk, Dir: archiveDir, Retention: archiveRetention,
@@ -144,7 +146,7 @@ func (h *host) archiveBase() (archive.Snapshot, error) {
 	if h.damaged != "" {
 		return nil, errNoSpace
 	}
-	// A copy begins with a flush.
+	// A backup begins with a flush.
 	if err := h.writeDown(); err != nil {
 		return nil, err
 	}
@@ -216,7 +218,7 @@ func (h *host) crashArchive(cut bool) {
 	image := h.archive.disk.KillImage()
 	if cut {
 		image = h.archive.disk.CrashImage(disk.Random(h.c.archiveRand.Uint64()))
-		if h.c.archiveRand.IntN(4) == 0 { // otherwise the archive would wait for most of the time
+		if h.c.archiveRand.IntN(4) == 0 { // rarely: after a reboot the writer waits for the old owner
 			h.archive.owner.Boot = fmt.Sprint("after process ", h.archive.owner.PID)
 		}
 	}
@@ -264,7 +266,8 @@ func (c *Cluster) checkArchives() error {
 	return c.err
 }
 
-// checkRestore restores a revision and compares its keys with the model. The newest state must be there.
+// checkRestore restores a revision and compares its keys with the model. If must is true, it restores the
+// newest state instead, and tolerates no error.
 func (h *host) checkRestore(revision int64, must bool) error {
 	to := archive.Moment{Revision: revision}
 	if must {
@@ -295,7 +298,8 @@ func (h *host) checkRestore(revision int64, must bool) error {
 	return fmt.Errorf("host %d: restore %v from the archive: %w", h.id, to, err)
 }
 
-// importedUsers returns the users as in a snapshot file, which has no times of creation and change.
+// importedUsers returns a copy of s with each user's Made and Changed taken from v, because a
+// snapshot file does not store these auth revisions.
 func importedUsers(s *policy.State, v *auth.View) *policy.State {
 	imported := *s
 	imported.Users = maps.Clone(s.Users)

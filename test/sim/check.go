@@ -11,8 +11,8 @@ import (
 
 // Invariants that hold at every moment. A failed check ends the run.
 
-// checkStart checks a member after its start: it must have kept its term and vote, and have
-// only committed entries.
+// checkStart checks a member after its start: it must have kept its term and vote, and its
+// committed entries must match the model.
 func (c *Cluster) checkStart(h *host) {
 	r := h.data.Recovered
 	found := standing{r.HardState.GetTerm(), r.HardState.GetVote()}
@@ -55,7 +55,7 @@ func (c *Cluster) checkView(h *host) {
 	}
 }
 
-// hashOdds is the number of applied batches for each comparison and hash of the keys.
+// hashOdds sets how often the keys are compared and hashed: after one in this many batches.
 const hashOdds = 16
 
 // checkApplied checks the published state after a batch.
@@ -75,7 +75,8 @@ func (c *Cluster) checkApplied(h *host) {
 	}
 }
 
-// checkHash compares a member's hash with those of other members at the same compaction.
+// checkHash compares a member's hash with those of other members at the same revision and
+// compacted revision.
 func (c *Cluster) checkHash(h *host) {
 	view := h.machine.View().Keys
 	got, err := view.Hash(view.Revision)

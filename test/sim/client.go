@@ -19,7 +19,7 @@ type client struct {
 	id   int
 	host *host
 	open *operation // nil during a pause
-	// rules means that it changes users and roles.
+	// rules is set for a client that changes users and roles.
 	rules bool
 }
 
@@ -43,7 +43,7 @@ const (
 // operation is an entry of the history.
 type operation struct {
 	client int
-	id     uint64 // of its last request
+	id     uint64 // the request ID of its latest attempt
 	ask    question
 	user   string        // the user of the request
 	at     time.Duration // when it was sent
@@ -164,8 +164,8 @@ type call struct {
 	h      *host
 	client *client
 	op     *operation
-	by     auth.Subject // the user that the first access check has found
-	barred bool         // it was not proposed
+	by     auth.Subject // the user and auth revision of the check before the proposal
+	barred bool         // the request was rejected before its proposal
 }
 
 // Done implements replica.Caller.

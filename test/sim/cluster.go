@@ -18,7 +18,7 @@ import (
 	"etcd.alt/test/sim/disk"
 )
 
-// The least that a seed must have done.
+// The minimum virtual time, operations and faults of a seed.
 const (
 	leastTime       = 3 * time.Minute
 	leastOperations = 500
@@ -47,25 +47,25 @@ type Tally struct {
 	Members    int
 	Operations int // requests of clients
 	Answered   int
-	Refused    int // by members that do not serve
-	Lost       int // messages
+	Refused    int // attempts to use a member that was not serving
+	Lost       int // lost messages
 	Stopped    int // members that have stopped by themselves
 	Entries    int // applied entries
 	Faults     map[string]int
 
 	LeaderChanges int
-	Changes       int // of the membership
-	Snapshots     int // that were installed
+	Changes       int // membership changes
+	Snapshots     int // installed snapshots
 	Interrupted   int // installs interrupted by a power cut
 	Compactions   int
 	Ended         int // expired leases
 	Renewals      int
-	Truncations   int // ends of logs that another leader has replaced
+	Truncations   int // log tails that a later leader overwrote
 	Released      int // starts with a log that lacks its beginning
 
-	Bases    int // of archives
-	Restores int // from archives
-	Gaps     int // that a restore met
+	Bases    int // base snapshots added to archives
+	Restores int // successful restores from archives
+	Gaps     int // restores that hit a permitted gap
 
 	Watch WatchTally
 	Users UserTally
@@ -77,13 +77,13 @@ type Tally struct {
 // WatchTally has the counters of the watching clients.
 type WatchTally struct {
 	Events    int // delivered events
-	Responses int // with events
+	Responses int // responses with events
 	Fragments int // responses that were continued by others
 	Created   int // watches that were created
 	Resumed   int // watches that were resumed on another stream
 	Behind    int // of these, on members that lagged
-	Refused   int // watches
-	Canceled  int // by the client
+	Refused   int // refused watches
+	Canceled  int // watches cancelled by the client
 	Compacted int // cancelled because their next events were compacted
 	Asked     int // progress responses on request
 	Notified  int // regular progress responses
@@ -91,7 +91,7 @@ type WatchTally struct {
 	Full      int // responses without room in the buffer
 	Forgotten int // events without their previous record, because it was compacted
 	Replaced  int // snapshots installed on members with watchers
-	Overflows int // of the inboxes of hubs
+	Overflows int // overflows of a hub's inbox
 }
 
 // Cluster is a whole cluster in one goroutine: hosts, the network between them, clients and
@@ -112,11 +112,11 @@ type Cluster struct {
 	closing     bool // the clients send no new requests
 	active      int  // active faults
 
-	model    *Model // the entries as the first member has applied them
+	model    *Model // applies each entry when the first member does
 	hashes   map[[2]int64]uint32
 	leaders  map[uint64]uint64     // by term
-	leader   uint64                // the present one
-	tails    map[wal.Position]bool // the last entries that logs have had
+	leader   uint64                // the ID of the current leader
+	tails    map[wal.Position]bool // every position at which a log has ended
 	decided  map[uint64]decision   // by request
 	promised map[int64]promise     // by lease
 
@@ -124,7 +124,7 @@ type Cluster struct {
 	nextID       uint64
 	values       int // written values so far; each is written once
 	stamps       int64
-	calls        int    // that are not answered yet
+	calls        int    // the number of unanswered calls
 	acknowledged int64  // the newest revision in any answer
 	ruled        uint64 // the last entry with an acknowledged change of users
 
@@ -268,7 +268,7 @@ func (c *Cluster) faults() int {
 	return n
 }
 
-// until runs events until done returns true, for at most most from now.
+// until runs events until done returns true. It fails if that takes longer than most.
 func (c *Cluster) until(most time.Duration, done func() bool) error {
 	end := c.clock.now + most
 	for c.err == nil && !done() {
@@ -281,8 +281,8 @@ func (c *Cluster) until(most time.Duration, done func() bool) error {
 	return c.err
 }
 
-// heal ends all faults, lets the clients finish, waits until all members have applied the same
-// entry, and compares them.
+// heal stops injecting faults, lets the active faults and the clients finish, waits until all
+// members have applied the same entry, and compares them.
 func (c *Cluster) heal() error {
 	c.say("no more faults from now on")
 	c.closing = true // present faults end by themselves
@@ -356,7 +356,7 @@ func (c *Cluster) converge() error {
 	})
 }
 
-// compare compares every member with the model, including all old versions.
+// compare compares every member with the model, including a sample of old revisions.
 func (c *Cluster) compare() error {
 	var members string
 	for _, h := range c.hosts {
@@ -440,7 +440,7 @@ func (c *Cluster) say(format string, args ...any) {
 	c.write(line)
 }
 
-// tell writes a line to the trace only; note has added its event to the hash.
+// tell writes a line to the trace without adding it to the hash.
 func (c *Cluster) tell(format string, args ...any) { c.write(fmt.Sprintf(format, args...)) }
 
 // because writes an error to the trace only. It may name a file of the storage engine, and the numbers of these files depend on

@@ -17,8 +17,9 @@
 // # A cluster
 //
 // A Cluster has hosts with or without a running member, the network between them, clients and
-// faults. Everything is an event of its clock. An event of a member belongs to its present
-// life: a paused member has no events, and a stopped one gets none of its old ones.
+// faults. Everything is an event of its clock. Each event of a member belongs to one life, the
+// time from a start to the next stop. Events are held while the member is paused, and dropped
+// once that life has ended.
 //
 //	cluster.go   a seed from its start to the final checks
 //	clock.go     virtual time
@@ -37,15 +38,16 @@
 //
 // # Users
 //
-// Half of the seeds have users (hasUsers): of each eight consecutive seeds the last four. Their
-// clients act as different users, and some change users and roles. The checks compare every
-// permission with package policy: of each request before its proposal, when it is applied, and
-// of each read and each event.
+// Half of the seeds have users (hasUsers): 4 to 7, 12 to 15, and so on. Their
+// clients act as different users, and some change users and roles. Access checks are compared
+// with package policy: before a request is proposed, when it is applied, and for each read and
+// each watch event.
 //
 // # Old copies
 //
 // RunRestored replaces the disks of members by old copies. Each member must then agree with the
-// others, or have stopped with a reason. It has members, a network and checks of its own:
+// others, or have stopped with an error that reports the conflict between the logs. RunRestored
+// has members, a network and checks of its own:
 //
 //	restored.go         a seed from its start to the end
 //	restoredsite.go     a machine, its disk and its messages

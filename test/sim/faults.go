@@ -12,7 +12,7 @@ import (
 var errInputOutput = errors.New("input/output error")
 
 // fault is a kind of fault. strike starts it on a host, and returns the function that ends it,
-// nil if it ends at once. ok is false if the fault is not possible now.
+// or nil if the fault ends by itself. ok is false if the fault is not possible now.
 type fault struct {
 	name   string
 	weight int
@@ -92,7 +92,7 @@ func (c *Cluster) target() *host {
 	return c.hosts[c.rng.IntN(len(c.hosts))]
 }
 
-// powerCut loses all data that was not synced.
+// powerCut cuts the power of a host, which may lose any data that was not synced.
 func (c *Cluster) powerCut(h *host) (func(), bool) {
 	if !h.up {
 		return nil, false
@@ -140,8 +140,9 @@ func (c *Cluster) kill(h *host) (func(), bool) {
 	return h.startInDoubt, true
 }
 
-// startInDoubt starts a member after a life that may have left writes that no later sync makes
-// durable. A power cut often follows soon, and shows whether the member relies on them.
+// startInDoubt restarts a killed member. A failed sync may have left writes that are readable
+// but will never be durable. A power cut often follows soon, and shows whether the member
+// relies on them.
 func (h *host) startInDoubt() {
 	h.start()
 	c, life := h.c, h.life
@@ -169,7 +170,7 @@ func (c *Cluster) restart(h *host) (func(), bool) {
 	return h.start, true
 }
 
-// pause suspends the process, including its clock.
+// pause suspends the process, including its ticks.
 func (c *Cluster) pause(h *host) (func(), bool) {
 	if !h.up {
 		return nil, false
@@ -189,8 +190,8 @@ func (c *Cluster) isolate(h *host) (func(), bool) {
 	return c.network.sever(cut), true
 }
 
-// absence disconnects a host with watchers for so long that the others may delete the beginning
-// of their logs.
+// absence disconnects a host from its peers, but not from its watchers, for so long that the
+// others may delete the beginning of their logs.
 func (c *Cluster) absence(h *host) (func(), bool) {
 	mend, _ := c.isolate(h)
 	c.active++
@@ -276,8 +277,8 @@ func (c *Cluster) failingFlush(h *host) (func(), bool) {
 	return h.repair(), true
 }
 
-// fullDisk leaves the log room for a few writes, which ends the member. It does not count
-// bytes, because it is not determined when the engine deletes old files.
+// fullDisk lets a few more writes to the log succeed and fails the rest, which ends the member.
+// It does not count bytes, because the engine deletes old files at nondeterministic times.
 func (c *Cluster) fullDisk(h *host) (func(), bool) {
 	if !h.up || h.damaged != "" {
 		return nil, false

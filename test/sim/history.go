@@ -47,7 +47,7 @@ func (c *Cluster) checkRefused() error {
 // failure.
 const patience = time.Minute
 
-// linearizable searches an order of the operations in which each gives the observed answer,
+// linearizable searches for an order of the operations in which each gives the observed answer,
 // between its call and its return.
 func (c *Cluster) linearizable() error {
 	var ops []porcupine.Operation
@@ -68,8 +68,8 @@ func (c *Cluster) linearizable() error {
 	return fmt.Errorf("no order of %d operations was found within %v", len(ops), patience)
 }
 
-// testimony returns what is known about the effect of an operation, and whether the operation
-// counts.
+// testimony returns what is known about the effect of an operation, and whether to include it
+// in the linearizability check.
 //
 // A write without a known end may have taken effect at any time after its call, or never.
 // Trying all possibilities would take too long. So the log decides; at this point all members
@@ -84,7 +84,7 @@ func (c *Cluster) testimony(op *operation) (testimony, bool) {
 	case op.ask.kind == renew:
 		return testimony{}, false // see checkDecision
 	case op.ask.kind == stale:
-		return testimony{}, false // they may be old; see checkAnswer
+		return testimony{}, false // serializable reads may be stale; see checkAnswer
 	case op.outcome == answered:
 		return testimony{answer: op.answer, whole: true}, true
 	case op.outcome == refused || op.ask.kind.reads():

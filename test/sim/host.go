@@ -18,8 +18,8 @@ import (
 )
 
 // host is a machine with a disk, with or without a running member. All events of the member go
-// through at, now or after. So a paused member has none, and an event never reaches a later
-// life of the member.
+// through in, now or after. So they are held while the member is paused, and an event never
+// reaches a later life of the member.
 type host struct {
 	c     *Cluster
 	id    uint64
@@ -33,7 +33,7 @@ type host struct {
 	life uint64 // incremented at each start and each end
 	up   bool
 	gone bool // the member was removed
-	// refusedByOthers means that another member has said that this one was removed.
+	// refusedByOthers means that another member has reported that this one was removed.
 	refusedByOthers bool
 	paused          int      // number of faults that pause it
 	held            []func() // events that wait until it continues
@@ -42,8 +42,8 @@ type host struct {
 	core   *replica.Core
 	keeper *lease.Keeper
 	woken  bool
-	beat   time.Duration // between two ticks; the clocks differ
-	lag    time.Duration // duration of an unfinished sync, by which Now is late
+	beat   time.Duration // the tick interval, which varies between hosts
+	lag    time.Duration // subtracted from Now until a sync ends, to simulate its duration
 	served bool
 	attend attendance
 
@@ -53,11 +53,11 @@ type host struct {
 		state *policy.State
 	}
 
-	handed     []*raft.Append // for the append stage
+	handed     []*raft.Append // queued for the append stage
 	writing    []*raft.Append // running in the append stage
-	entries    []*raft.Apply  // for the apply stage
+	entries    []*raft.Apply  // queued for the apply stage
 	installing *raft.Append   // a snapshot to install
-	dying      bool           // the power was cut during some work
+	dying      bool           // the power was cut during a snapshot install
 
 	archive *hostArchive // nil without an archive
 
@@ -65,7 +65,7 @@ type host struct {
 	slow    int         // number of faults that make its disk slow
 	damaged string      // the present fault of its disk, which may end the member
 	broken  bool        // the storage engine has failed; it never releases its locks
-	reads   readFailure // in the next start
+	reads   readFailure // the read failure to inject into the next start
 }
 
 // standing is a term and the vote in it.
@@ -209,8 +209,9 @@ func (h *host) turn() {
 	}
 }
 
-// died handles a member that has stopped by itself. Only a fault of its disk may cause that.
-// The disk is repaired and the member started again.
+// died handles a member that has stopped by itself. A removed member leaves the cluster. The
+// only other valid cause is a disk fault; then the disk is repaired and the member started
+// again.
 func (h *host) died(err error) {
 	if errors.Is(err, replica.ErrRemoved) && (h.refusedByOthers || h.machine.View().Members.IsRemoved(h.id)) {
 		h.c.leave(h)
@@ -233,7 +234,8 @@ func (h *host) end(how disk.Crash) {
 	h.crashArchive(true)
 }
 
-// kill ends the member's process. The machine keeps running, with all data in memory.
+// kill ends the member's process. The machine keeps running, so unsynced writes remain
+// readable.
 func (h *host) kill() {
 	h.endOn(h.disk.KillImage())
 	h.crashArchive(false)
@@ -269,7 +271,7 @@ func (h *host) tear() {
 	h.handed, h.writing = nil, nil
 }
 
-// stop ends the member like an operator: pending tasks are finished.
+// stop shuts the member down gracefully: pending tasks are finished.
 func (h *host) stop() {
 	for _, tasks := range [][]*raft.Append{h.writing, h.handed} {
 		if len(tasks) > 0 {
@@ -307,11 +309,11 @@ func (h *host) flush() {
 }
 
 // mostTables is the number of flushes before a compaction. The engine would compact by itself
-// at times that are not determined. It blocks at two dozen.
+// at nondeterministic times. It stalls writes at two dozen tables.
 const mostTables = 10
 
-// writeDown flushes the store, and compacts it from time to time. A failed compaction never
-// returns.
+// writeDown flushes the store, and compacts it from time to time. It does not compact on a
+// damaged disk, because a failing compaction never returns.
 func (h *host) writeDown() error {
 	if h.tables++; h.tables%mostTables == 0 && h.damaged == "" {
 		return errors.Join(h.data.Store().Flush(), h.data.Store().Compact())
@@ -344,9 +346,9 @@ func failFiles(what disk.Op, part string, err error) func(disk.Op, string) error
 	}
 }
 
-// readFailure makes a read of a start fail.
+// readFailure makes one disk read fail while a member starts.
 type readFailure struct {
-	after  int // the number of reads that succeed before it; 0 if none fails
+	after  int // which read fails, counting from 1; 0 for none
 	struck bool
 }
 

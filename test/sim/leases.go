@@ -29,9 +29,9 @@ type promise struct {
 	applied uint64
 }
 
-// promiseSlack is by how much a lease may end before its promise. A leader that is cut off may
-// renew for two election timeouts and a little. Another one takes over after one election
-// timeout, and extends leases by another.
+// promiseSlack is how long before its promised time a lease may end. A leader that is cut off
+// may renew for slightly more than two election timeouts. A new leader takes over after one
+// election timeout, and extends leases by one more.
 const promiseSlack = 1500 * time.Millisecond
 
 // takesOver implements replica.Config.OnBecomeLeader.
@@ -41,7 +41,8 @@ func (h *host) takesOver(term uint64) {
 	}
 }
 
-// keeping returns a leader's clock for leases, nil on other members.
+// keeping promotes or demotes the lease keeper to match the raft status. It returns the keeper
+// on an established leader, and nil otherwise.
 func (h *host) keeping() *lease.Keeper {
 	s := h.core.Status()
 	switch {
@@ -57,7 +58,7 @@ func (h *host) keeping() *lease.Keeper {
 	return h.keeper
 }
 
-// lookAtLeases runs the leader's clock regularly.
+// lookAtLeases runs at each tick. On a leader it proposes the due revocations and checkpoints.
 func (h *host) lookAtLeases() {
 	k := h.keeping()
 	if k == nil {
@@ -125,7 +126,7 @@ func (h *host) decide(id int64, r *etcdserverpb.InternalRaftRequest, c replica.C
 	return r.Header.ID
 }
 
-// heard is a replica.Caller that is a function.
+// heard adapts a function to replica.Caller.
 type heard func(result any, err error)
 
 // Done implements replica.Caller.

@@ -11,7 +11,7 @@ import (
 // listeners is the number of concurrent watching clients.
 const listeners = 5
 
-// mostWatches is the number of watches that a listener has at the same time.
+// mostWatches is the maximum number of watches that a listener has at the same time.
 const mostWatches = 5
 
 // listener is a watching client. It uses the same member for a while. After that, or if the
@@ -23,7 +23,7 @@ type listener struct {
 	until   time.Duration
 	watches []*watching // in the order of their requests
 	asked   int64       // the revision at which it requests progress at the end
-	all     int64       // the last progress response for all its watches
+	all     int64       // the revision of the last stream-wide progress response
 	numbers int64       // watches so far
 }
 
@@ -37,8 +37,8 @@ type watching struct {
 	// unknown. at is the index of the next change in the model that may belong to the watch.
 	next int64
 	at   int
-	// partial means that the last response was a fragment. whole is the value of at before its
-	// first fragment.
+	// partial means that the last response was a fragment. whole holds next and at from before
+	// the first fragment.
 	partial bool
 	whole   struct {
 		next int64
@@ -47,7 +47,7 @@ type watching struct {
 
 	id      int64 // on the present stream
 	begun   bool  // it was created on the present stream
-	doomed  bool  // it began there below the compacted revision
+	doomed  bool  // it was created below the member's compacted revision
 	ended   bool  // a compaction has cancelled it
 	leaving bool  // the client has requested its cancellation
 	denied  bool  // the member refuses it because of permissions
@@ -66,7 +66,7 @@ func (w *watching) String() string {
 	return s
 }
 
-// act makes a listener do something from time to time.
+// act performs the listener's next action, and schedules the one after it.
 func (l *listener) act() {
 	c := l.c
 	most := 1500 * time.Millisecond
@@ -281,8 +281,8 @@ func (l *listener) ask() {
 	})
 }
 
-// close makes a listener request progress at the end. It must get an answer, so it has at least
-// one watch.
+// close makes a listener request progress at the end. It does so only with a live watch,
+// because otherwise there may be no response.
 func (l *listener) close() {
 	n, newest := l.stream, l.c.model.Revision
 	if l.asked == newest || n.revision() < newest || len(n.requests)+len(n.creating) > 0 {
@@ -312,7 +312,7 @@ func (l *listener) heardAll() bool {
 	if n == nil || n.life != n.h.life || len(n.requests)+len(n.creating)+len(n.queue) > 0 {
 		return false
 	}
-	waits, living := false, false // for a later revision
+	waits, living := false, false // waits: a watch starts at a future revision
 	for _, w := range l.watches {
 		switch {
 		case w.leaving:

@@ -119,8 +119,8 @@ func (w *changing) Done(_ any, err error) {
 	}
 }
 
-// switchOff removes the machine of a removed member soon after the answer, at times. Often another
-// machine loses its power at the same time.
+// switchOff usually shuts down the host of a removed member soon after the removal is
+// acknowledged. Often another machine loses its power at the same time.
 func (c *Cluster) switchOff(h *host) {
 	soon := 5 * time.Millisecond
 	if c.rng.IntN(2) == 0 {

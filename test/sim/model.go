@@ -38,7 +38,7 @@ type Model struct {
 	byID      map[uint64]uint64 // the index of each request
 }
 
-// Lease has the granted TTL, and the remaining TTL of the last checkpoint, 0 for all.
+// Lease has the granted TTL, and the remaining TTL of the last checkpoint (0 for the full TTL).
 type Lease struct{ TTL, Remaining int64 }
 
 // shortestTTL is the minimal TTL in a simulation.
@@ -51,11 +51,11 @@ type entry struct {
 	data string
 	// revision is that of the keys after the entry.
 	revision int64
-	// compaction means that it was a successful compaction, leased that it has changed the
-	// leases.
+	// compaction means that it was a successful compaction, leased that it granted or revoked a
+	// lease.
 	compaction, leased bool
-	// users is the policy after the entry. due is the correct permission error. For a permitted
-	// change of users it is the correct answer.
+	// users is the policy after the entry. due is the expected error of the access check or,
+	// for a permitted change of users, of that change.
 	users *policy.State
 	due   error
 }
@@ -312,7 +312,7 @@ func (t *txn) delete(r *etcdserverpb.DeleteRangeRequest) {
 	}
 }
 
-// step is an operation at a path within a transaction. The operation may be a nested
+// step is an operation in the chosen branch of a transaction. The operation may be a nested
 // transaction.
 type step struct {
 	op     *etcdserverpb.RequestOp
@@ -375,8 +375,8 @@ func compare(c *etcdserverpb.Compare, kv *mvccpb.KeyValue) bool {
 	return d < 0
 }
 
-// fails reports whether the operation at a path fails. gone has the keys that were deleted
-// before it.
+// fails reports whether any operation in path would fail. gone collects the keys that earlier
+// operations delete.
 func (t *txn) fails(path []step, gone map[string]bool) bool {
 	for _, s := range path {
 		if p := s.op.GetRequestPut(); p != nil && (t.putFails(p) || (p.IgnoreValue || p.IgnoreLease) && gone[string(p.Key)]) {
@@ -423,7 +423,7 @@ func (m *Model) At(revision int64) []*mvccpb.KeyValue {
 	return out
 }
 
-// record is a version that still has a record after a finished compaction. kept means that a
+// record is a version that is still stored after a finished compaction. kept means that a
 // reader sees it.
 type record struct {
 	version
@@ -438,7 +438,7 @@ func (m *Model) left(compacted, revision int64) (left []record, anyKept bool) {
 		atC, atR := newest(vs, compacted), newest(vs, revision)
 		for i, v := range vs {
 			gone := v.ModRevision <= compacted && i != atC
-			if v.Version == 0 { // a tombstone exactly at the compaction remains, whatever follows there
+			if v.Version == 0 { // a tombstone exactly at the compaction remains, even if the key is put again
 				gone = v.ModRevision < compacted
 			}
 			kept := i == atR && v.Version > 0

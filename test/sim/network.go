@@ -12,7 +12,7 @@ import (
 // the order of each link as a stream does.
 type network struct {
 	c    *Cluster
-	cut  map[link]int           // links that faults have cut, and how many faults
+	cut  map[link]int           // the number of active faults that cut each link
 	last map[link]time.Duration // when the last message of a link arrives
 	// foul is the number of faults that make the network unreliable: messages are then lost,
 	// duplicated, delayed and reordered.
@@ -81,7 +81,7 @@ func (n *network) delay(l link) time.Duration {
 }
 
 // far reports whether an end of a link has slow connections. Messages then take long, and may
-// be reordered or lost.
+// be reordered or duplicated.
 func (n *network) far(l link) bool { return n.c.byID[l.from].far > 0 || n.c.byID[l.to].far > 0 }
 
 // deliver delivers a message at its destination. sent is for the trace.

@@ -41,8 +41,8 @@ type question struct {
 	lease    int64 // of a put, a grant or a revoke
 	ttl      int64 // of a grant, in seconds
 	prev     bool  // the previous record is requested
-	// A compareAndSet compares the key's version, or its revision, with expected. If they are
-	// equal, it puts value, otherwise it reads the key.
+	// A compareAndSet compares the key's version, or its mod revision if byRevision is set,
+	// with expected. If they are equal, it puts value, otherwise it reads the key.
 	byRevision bool
 	expected   int64
 	also       string // a second key that is deleted together with the put; "" for none
@@ -229,7 +229,7 @@ type answer struct {
 	revision  int64
 	err       string // the name of an error in package errs
 	kvs       []kv   // records that were read, or the previous ones if requested
-	count     int64  // of read or deleted keys
+	count     int64  // the number of keys read or deleted
 	succeeded bool   // the comparison was true
 }
 

@@ -21,12 +21,12 @@ import (
 //   2. One, several or all members lose their disks and get such copies, of different ages.
 //      They start in any order.
 //   3. The cluster works again. Each member must then agree with the others, or have stopped
-//      with a reason.
+//      with an error that reports the conflict between the logs.
 //
-// Writes that were acknowledged before the second part may be lost, as with any old copy. Those
-// of the third part count.
+// Writes that were acknowledged before the second part may be lost, as with any old copy.
+// Writes of the third part are checked.
 
-// Times of such a run.
+// Durations of the phases of a run with old copies.
 const (
 	beforeRestore = 25 * time.Second
 	afterRestore  = 40 * time.Second
@@ -39,15 +39,15 @@ const maxCopies = 5
 // RestoredTally has the counters of runs with old copies.
 type RestoredTally struct {
 	Restored     int // disks that were replaced by an old copy
-	Acknowledged int // writes after that
-	Lost         int // of these, writes that only members with a reason to stop had
-	Stopped      int // stops of members with a reason
+	Acknowledged int // writes acknowledged after the restore
+	Lost         int // of these, writes that the running members lack at the end
+	Stopped      int // times that a member stopped because of conflicting logs
 	Down         int // members that had stopped at the end
 	Whole        int // clusters with members that all agreed at the end
-	Snapshots    int // that were installed
+	Snapshots    int // installed snapshots
 }
 
-// restoredRun is a run.
+// restoredRun is the state of one call of RunRestored.
 type restoredRun struct {
 	rng      *rand.Rand
 	clock    clock
@@ -60,7 +60,7 @@ type restoredRun struct {
 	segment  int64
 	writes   int
 	acked    []string        // keys that were written and acknowledged after the restore
-	reads    []*restoredRead // answered after the restore
+	reads    []*restoredRead // reads after the restore that missed acknowledged keys
 	out      RestoredTally
 }
 
@@ -179,7 +179,7 @@ func (r *restoredRun) restore() {
 			s.away = true
 		}
 	}
-	// Messages that are under way arrive before.
+	// The delay lets messages in flight drain first.
 	r.clock.after(2*time.Second, func() {
 		r.restored = true
 		for i, s := range r.sites {
@@ -197,7 +197,7 @@ func (r *restoredRun) restore() {
 	})
 }
 
-// heal ends all faults, and starts each member again.
+// heal stops injecting faults, and starts the members that are down.
 func (r *restoredRun) heal() {
 	r.say("nothing goes wrong from now on")
 	r.calm = true
@@ -245,8 +245,8 @@ func (w *restoredWriter) Done(_ any, err error) {
 	}
 }
 
-// restoredReader is the replica.Caller of a read, with the writes that were acknowledged before
-// it.
+// restoredReader is the replica.Caller of a read. known is the number of writes that were
+// acknowledged before it.
 type restoredReader struct {
 	s     *spot
 	known int

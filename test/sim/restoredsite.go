@@ -29,8 +29,8 @@ type spot struct {
 	up     bool
 	away   bool            // it is not started until its disk was replaced
 	cut    int             // number of faults that disconnect it
-	why    error           // the reason of the last member that has stopped by itself
-	had    map[string]bool // the keys of this member
+	why    error           // why the member stopped by itself; nil after a start
+	had    map[string]bool // the member's keys when it stopped by itself
 	served bool
 	woken  bool
 	tables int // flushes of the store
@@ -201,8 +201,8 @@ func (s *spot) keys() map[string]bool {
 	return there
 }
 
-// spotStages is a spot as the Stages of its Core. Each stage takes the same time for each task,
-// so that the tasks end in order.
+// spotStages implements replica.Stages for a spot. Each stage takes the same time for each
+// task, so that the tasks end in order.
 type spotStages spot
 
 // InPlace implements replica.Stages.
@@ -240,7 +240,7 @@ func (s *spotStages) later(d time.Duration, do func()) {
 	})
 }
 
-// spotState is a spot as the State of its Core.
+// spotState implements replica.State for a spot.
 type spotState spot
 
 // Apply implements replica.State.
@@ -254,8 +254,8 @@ func (s *spotState) Durable() uint64 { return s.machine.Durable() }
 // Busy implements replica.State.
 func (s *spotState) Busy() bool { return false }
 
-// Flush implements replica.State. It waits for the flush, because the engine's own would end at
-// a time that is not determined.
+// Flush implements replica.State. It waits for the flush, because a background flush would end
+// at a nondeterministic time.
 func (s *spotState) Flush() error {
 	if s.tables++; s.tables%mostTables == 0 {
 		return errors.Join(s.data.Store().Flush(), s.data.Store().Compact())

@@ -4,7 +4,7 @@ import "fmt"
 
 // judge checks the cluster at the end of a run. A member that follows a leader must have the
 // leader's state. A write that was acknowledged after the restore may be missing there only if
-// every member that had it has stopped with a reason.
+// at least one member that had it has stopped because of conflicting logs.
 func (r *restoredRun) judge() error {
 	var group []*spot
 	up := 0
@@ -70,7 +70,7 @@ func (r *restoredRun) compare(group []*spot) error {
 	return nil
 }
 
-// explained reports whether a member that had a key has stopped with a reason.
+// explained reports whether a member that had the key has stopped because of conflicting logs.
 func (r *restoredRun) explained(key string) bool {
 	for _, s := range r.sites {
 		if s.why != nil && s.had[key] {

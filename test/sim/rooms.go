@@ -30,12 +30,12 @@ const (
 	minTTL      = 2
 )
 
-// rooms has the production packages for one life of a member. They are opened as in package
+// rooms holds the production components for one life of a member. They are opened as in package
 // server, but with a disk in memory.
 type rooms struct {
 	state   *state.State
-	data    *datadir.Data    // of state
-	machine *machine.Machine // of state
+	data    *datadir.Data    // state.Data
+	machine *machine.Machine // state.Machine
 	node    *raft.Node
 }
 
@@ -99,7 +99,7 @@ func (r *rooms) agree() (err error) {
 	return err
 }
 
-// last returns the last entry of the log at the start.
+// last returns the index of the last log entry that was recovered at the start.
 func (r *rooms) last() uint64 {
 	return r.data.Recovered.Prev.Index + uint64(len(r.data.Recovered.Entries))
 }

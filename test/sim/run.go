@@ -58,7 +58,7 @@ type run struct {
 
 	*rooms
 	core *replica.Core
-	dead bool // the member has stopped by itself and waits for the power cut
+	dead bool // the member has stopped by itself and awaits a restart
 
 	now          time.Duration
 	handed       []*raft.Append
@@ -139,7 +139,7 @@ func (r *run) storeFailed(err error) {
 	}
 }
 
-// verify compares the whole content of the member with the model, at every revision.
+// verify compares the whole content of the member with the model, at a sample of revisions.
 func (r *run) verify() error {
 	view := r.machine.View()
 	if view.Keys.Revision < r.acknowledged {
@@ -199,7 +199,7 @@ func (r *run) died(err error) error {
 		return fmt.Errorf("the member has stopped: %w", err)
 	}
 	r.say("the member has stopped")
-	if r.trace != nil { // err may name a file of the storage engine, whose number depends on its goroutines
+	if r.trace != nil { // err may name a file of the storage engine, and file numbers are nondeterministic
 		fmt.Fprintf(r.trace, "%5d  because: %v\n", r.out.Steps, err)
 	}
 	r.dead = true
@@ -213,7 +213,7 @@ func (r *run) crash(how disk.Crash) error {
 	return r.restart("power cut", r.disk.CrashImage(how))
 }
 
-// restart ends the member at once, and starts it again with a disk.
+// restart ends the member at once, and starts it again on image.
 func (r *run) restart(why string, image *disk.FS) error {
 	r.say("%s: entry %d, revision %d, %d appends and %d applies under way", why, r.model.Index, r.model.Revision, len(r.handed), len(r.entries))
 	// Work that still runs on the old disk has no effect any more.
@@ -355,7 +355,7 @@ func (r *run) finishStages() {
 	}
 }
 
-// stages is a run as the Stages of the Core. Tasks run in a later step, or never.
+// stages implements replica.Stages for a run. Tasks run in a later step, or never.
 type stages run
 
 // InPlace implements replica.Stages.
@@ -376,7 +376,7 @@ func (s *stages) Checkpoint() { s.err = errors.New("a member alone makes a copy 
 // Install implements replica.Stages.
 func (s *stages) Install(*raft.Append) { s.err = errors.New("a member alone installs a snapshot") }
 
-// runState is a run as the State of the Core: the state machine with checks.
+// runState implements replica.State for a run: the state machine with checks.
 type runState run
 
 // Apply implements replica.State.
@@ -393,8 +393,8 @@ func (s *runState) Durable() uint64 { return s.machine.Durable() }
 // Busy implements replica.State.
 func (s *runState) Busy() bool { return s.rng.IntN(4) == 0 }
 
-// Flush implements replica.State. The engine's own flush would end at a time that is not
-// determined.
+// Flush implements replica.State. It waits for the flush, because a background flush would end
+// at a nondeterministic time.
 func (s *runState) Flush() error { return s.data.Store().Flush() }
 
 // Sweep implements replica.State.

@@ -14,9 +14,9 @@ import (
 	"etcd.alt/test/sim/disk"
 )
 
-// A snapshot is sent beside the messages. The state is read at the sender and received on the
-// disk of the destination; then the MsgSnap is delivered there. The sender gets one report of
-// the result.
+// A snapshot is sent separately from raft messages. The state is read at the sender and
+// received on the disk of the destination; then the MsgSnap is delivered there. The sender gets
+// one report of the result.
 
 // Odds of the faults of a transfer: one in this many snapshots has the fault.
 const (
@@ -24,8 +24,8 @@ const (
 	spoilOdds = 8 // a bit is changed
 )
 
-// interruptOdds is the number of installs for one that a power cut interrupts. installCalls is
-// about the number of writing calls on the disk in an install.
+// A power cut interrupts one in interruptOdds installs. installCalls is roughly the number of
+// calls that modify the disk during an install.
 const (
 	interruptOdds = 3
 	installCalls  = 40
@@ -68,7 +68,7 @@ func (h *host) snapshotSent(to uint64, ok bool) {
 	h.wake()
 }
 
-// spoil damages some snapshots.
+// spoil sometimes truncates a snapshot or flips a bit in it, and reports whether it did.
 func (c *Cluster) spoil(archive *[]byte) bool {
 	switch {
 	case c.rng.IntN(cutOdds) == 0:
@@ -108,7 +108,8 @@ func (n *network) deliverSnapshot(l link, sent *raftpb.Message, data, archive []
 	return true
 }
 
-// errNoSpace is the error for a copy on a full disk. In production the space is checked before.
+// errNoSpace is the error of a full disk. Production code checks for space before it copies the
+// store.
 var errNoSpace = errors.New("no space left on device")
 
 // Checkpoint implements replica.Stages.
@@ -152,7 +153,7 @@ func (h *host) interrupt() {
 		if op == disk.OpRead || op == disk.OpOpen {
 			return nil
 		}
-		// The stores clean up on goroutines of their own, at times that are not determined. So
+		// The stores clean up on goroutines of their own, at nondeterministic times. So
 		// calls in their directories do not count.
 		if !strings.Contains(path, "/store-") {
 			left--
@@ -170,7 +171,7 @@ func (s *hostState) Checkpoint() (*raftpb.SnapshotMetadata, error) {
 	if s.damaged != "" {
 		return nil, errNoSpace
 	}
-	// A copy begins with a flush.
+	// A checkpoint begins with a flush.
 	if err := (*host)(s).writeDown(); err != nil {
 		return nil, err
 	}

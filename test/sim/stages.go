@@ -9,11 +9,11 @@ import (
 	"etcd.alt/internal/raft"
 )
 
-// hostStages is a host as the Stages of its Core. A task is done after the time of the disk,
-// and never if the member's life ends before.
+// hostStages implements replica.Stages for a host. A task runs after a simulated disk latency,
+// unless the member's life ends first.
 type hostStages host
 
-// InPlace implements replica.Stages. A slow disk would block the loop.
+// InPlace implements replica.Stages. It is false for a slow disk, which would block the loop.
 func (s *hostStages) InPlace() bool { return s.slow == 0 && s.c.rng.IntN(2) == 0 }
 
 // Append implements replica.Stages.
@@ -81,7 +81,7 @@ func (h *host) applyNext() {
 // Prepare implements replica.Stages.
 func (s *hostStages) Prepare() { s.core.PrepareLog() }
 
-// hostState is a host as the State of its Core: the state machine with checks.
+// hostState implements replica.State for a host: the state machine with checks.
 type hostState host
 
 // Apply implements replica.State.
@@ -111,8 +111,8 @@ func (s *hostState) Durable() uint64 { return s.machine.Durable() }
 // Busy implements replica.State.
 func (s *hostState) Busy() bool { return s.c.rng.IntN(8) == 0 }
 
-// Flush implements replica.State. The engine's own flush would end at a time that is not
-// determined.
+// Flush implements replica.State. It waits for the flush, because a background flush would end
+// at a nondeterministic time.
 func (s *hostState) Flush() error { return (*host)(s).writeDown() }
 
 // Sweep implements replica.State.

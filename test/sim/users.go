@@ -13,8 +13,9 @@ import (
 	"etcd.alt/test/sim/policy"
 )
 
-// In clusters with users, each client has a user, and rulers change users and roles all the
-// time. The random numbers for this are separate, so that the other seeds do not depend on it.
+// In clusters with users, each client has a user, and extra clients, the rulers, change users
+// and roles all the time. The random numbers for this are separate, so that the other seeds do
+// not depend on it.
 
 // hasUsers reports whether the cluster of a seed has users: 4 to 7, 12 to 15, and so on.
 func hasUsers(seed uint64) bool { return seed/4%2 == 1 }
@@ -30,7 +31,7 @@ var (
 
 // UserTally has the counters of a seed with users.
 type UserTally struct {
-	Changes   int // of users and roles, and of whether authentication is enabled
+	Changes   int // acknowledged changes of users, roles or the auth status
 	Barred    int // requests that were denied before their proposal
 	Denied    int // requests that were denied when they were applied
 	Overtaken int // requests that were repeated because users had changed
@@ -51,8 +52,8 @@ func (c *Cluster) populate() {
 	}
 }
 
-// actor returns the user for a client's request: mostly its own. Every other client has root,
-// so that enough requests succeed.
+// actor returns the user for a client's request: mostly its own. Clients with even IDs act as
+// root, so that enough requests succeed.
 func (cl *client) actor() string {
 	if !hasUsers(cl.c.seed) {
 		return ""
@@ -261,7 +262,7 @@ func (k *call) overtaken(err error) bool {
 	return err == errs.AuthOldRevision || k.by.Revision == 0 && err == errs.UserEmpty
 }
 
-// again repeats such a request with another ID.
+// again retries an overtaken request with a new ID, unless it has timed out.
 func (k *call) again() {
 	c := k.h.c
 	c.out.Users.Overtaken++

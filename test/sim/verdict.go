@@ -91,7 +91,7 @@ func (c *Cluster) checkVerdict(h *host, op *operation, err error) {
 	}
 	due := e.due
 	if op.ask.kind != administer && due == nil && !isDenial(err) {
-		return // the rest concerns keys
+		return // access was granted; other checks cover the result
 	}
 	if err != due {
 		c.fail(fmt.Errorf("host %d answers operation %d (%v) of %q at entry %d: %v, and what is due: %v; %v", h.id, op.id, op.ask, op.user, index, err, due, c.model.usersAt(index-1)))

@@ -14,7 +14,7 @@ import (
 type watchStream struct {
 	l       *listener
 	h       *host
-	life    uint64 // of the member
+	life    uint64 // the life of the member in which the stream was opened
 	cluster uint64
 	stream  *watch.Stream
 
@@ -31,7 +31,7 @@ type watchStream struct {
 	requests []func()
 	asked    []int64 // the member's revisions at the open requests for progress
 
-	creating []*watching         // without an answer yet, in order
+	creating []*watching         // requested watches without a response yet, in order
 	watches  map[int64]*watching // those that the client knows, by ID
 }
 
@@ -187,7 +187,7 @@ func (n *watchStream) read() {
 	n.wait()
 }
 
-// hear processes the first responses.
+// hear processes the given number of responses from the front of the queue.
 func (n *watchStream) hear(some int) {
 	for range some {
 		r := n.queue[0]

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// inside is set in a process with mounts of its own.
+// inside names the environment variable that marks the process with its own mount namespace.
 const inside = "TEST_WITH_OWN_MOUNTS"
 
 // Run runs the calling test again, in a process with mounts of its own that disappear at its

@@ -25,7 +25,8 @@ func Cluster(kind Kind, n int) ([]*Member, error) {
 	return nil, last
 }
 
-// cluster is one attempt. The caller must also close the members that it returns with an error.
+// cluster makes one attempt to start a cluster. The caller must also close the members that it
+// returns with an error.
 func cluster(kind Kind, n int) (members []*Member, err error) {
 	peers := map[string]string{}
 	for i := range n {

@@ -23,7 +23,7 @@ func (k Kind) OverTLS(dial *tls.Config, flags ...string) Kind {
 	plain := k.args
 	k.dial = dial
 	if k.through == GRPCProxy {
-		k.through = "" // it would have certificates of its own
+		k.through = "" // the gRPC proxy would need certificates of its own
 	}
 	k.args = func(m *Member) []string { return append(plain(m), flags...) }
 	return k
@@ -34,7 +34,7 @@ func Ours(binary string, flags ...string) Kind {
 	return Kind{Name: "ours", Binary: binary, through: Through(), args: func(m *Member) []string { return append(m.placed(), flags...) }}
 }
 
-// Script returns a member that a shell script starts. lines must end in `exec etcd … "$@"`;
+// Script returns the kind for a member that a shell script starts. lines must end in `exec etcd … "$@"`;
 // $@ has the flags for the data directory and the ports. No other flags are added.
 func Script(lines string) Kind {
 	return Kind{Name: "script", Binary: "/bin/sh", args: func(m *Member) []string {

@@ -16,8 +16,8 @@ const (
 // Through returns the proxy that the tests run through: the value of CONFORMANCE_THROUGH, "" for none.
 func Through() string { return os.Getenv("CONFORMANCE_THROUGH") }
 
-// launchProxy starts the proxy of a member that needs one, unless it runs. It stays while the member is
-// stopped and started again.
+// launchProxy starts the proxy of a member that needs one, unless it is already running. It keeps
+// running while the member is stopped and started again.
 func (m *Member) launchProxy() (err error) {
 	if m.kind.through == "" || m.proxy != nil {
 		return nil
@@ -26,7 +26,8 @@ func (m *Member) launchProxy() (err error) {
 	if m.kind.through == Gateway {
 		args = append(args, "--retry-delay", "50ms")
 	} else {
-		// Requests may be as large as the member takes them, and the member list is the cluster's.
+		// Make the proxy forward requests up to the member's size limit, and return the cluster's
+		// member list.
 		args = append(args, "--max-send-bytes", "2097152", "--advertise-client-url", "", "--data-dir", filepath.Join(m.dir, "proxy"))
 	}
 	if m.proxy, err = startProcess(m.kind.Binary, args, m.logFile()+"-proxy"); err != nil {

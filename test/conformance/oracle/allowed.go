@@ -21,19 +21,19 @@ type difference struct {
 	// settle removes the difference from both answers, which it may change, and reports whether
 	// it was there. It does not change other differences.
 	settle func(c *circumstances, ours, theirs *Answer) bool
-	// due returns the reason why the tested member must not give the same answer as 3.4; nil if
-	// it may.
+	// due reports whether the tested member's answer must differ from that of 3.4. The function
+	// may be nil.
 	due func(c *circumstances, theirs Answer) bool
 }
 
-// circumstances has the information for the rows.
+// circumstances is the context of an operation, for the settle and due functions of the rows.
 type circumstances struct {
 	request proto.Message
 	state   *state // before the operation
 	// all returns every key of a range with its value. It ignores the order, the limit and
 	// keys_only. Only use it for requests that change nothing.
 	all func(*pb.RangeRequest) (map[string]*mvccpb.KeyValue, error)
-	err error // of all
+	err error // the error of a failed call of all
 }
 
 const (
@@ -149,7 +149,7 @@ func ranked(r *pb.RangeRequest, kv *mvccpb.KeyValue) *mvccpb.KeyValue {
 	return &mvccpb.KeyValue{Value: kv.Value}
 }
 
-// isOneOf reports whether kv, from an answer to r, is one of all keys of its range.
+// isOneOf reports whether kv, from an answer to r, matches its record in all.
 func isOneOf(all map[string]*mvccpb.KeyValue, kv *mvccpb.KeyValue, r *pb.RangeRequest) bool {
 	full, ok := all[string(kv.Key)]
 	if !ok {
@@ -197,7 +197,8 @@ func settleFirstFailure(c *circumstances, ours, theirs *Answer) bool {
 	return rangeFails && putFails
 }
 
-// settleKeysOnly removes the leases from the records.
+// settleKeysOnly clears the leases in 3.4's answers to keys_only ranges that are not sorted by
+// value.
 func settleKeysOnly(c *circumstances, ours, theirs *Answer) bool {
 	if ours.failed() || theirs.failed() {
 		return false

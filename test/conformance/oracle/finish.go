@@ -7,7 +7,7 @@ import (
 const (
 	finalHashes      = 20
 	finalCompactions = 3
-	betweenFinal     = 60 // in operations
+	betweenFinal     = 60 // operations before each final compaction
 )
 
 // Finish ends a walk with general checks: all keys at revisions of the whole remaining history,
@@ -31,7 +31,7 @@ func (g *Generator) Finish(do func(Operation) error) error {
 				return err
 			}
 		}
-		g.queue = nil // operations of a compaction might follow the one here
+		g.queue = nil // drop the rest of a generated compaction, which must not follow this one
 		low := max(1, g.state.compacted+1)
 		at := low + g.rng.Int64N(g.state.revision-low+1)
 		ops := []Operation{{&pb.CompactionRequest{Revision: at, Physical: true}}}

@@ -17,15 +17,15 @@ type Generator struct {
 	state  *state
 	keys   []string
 	values []string
-	queue  []Operation // the next operations, before new ones
+	queue  []Operation // generated operations that Next has not returned yet
 	// restarts is the average number of operations between two restarts of the tested member; 0
 	// for none.
 	restarts int
-	// sweeping is positive while a compaction may still run in the background of either side:
-	// for some operations, and then until a physical one has ended, which waits for the one
-	// before. No hash is requested meanwhile. If no living record is as old
-	// as the compaction, 3.4 also counts records that it has not deleted yet, which can take
-	// some 100 ms.
+	// sweeping is positive while a compaction may still run in the background of either side.
+	// It counts down operations; at 0 a physical compaction is sent, which waits for the
+	// earlier one. No hash is requested meanwhile: if no live record is as old as the
+	// compaction, 3.4 also hashes records that it has not deleted yet, which can take some 100
+	// ms.
 	sweeping int
 	// waits means that every compaction is physical.
 	waits bool
@@ -39,7 +39,7 @@ func newGenerator(seed uint64, can capabilities, s *state, restarts int) *Genera
 }
 
 // keys returns the used keys. There are few, so that operations concern the same ones. They
-// share prefixes, and include the lowest and the highest possible key.
+// share prefixes, and include the lowest possible key and keys of 0xff bytes.
 func keys() []string {
 	k := []string{"\x00", "\x00\x00", "a", "a\x00", "a\xff", "b", "b/", "z", "\xfe", "\xff", "\xff\x00", "\xff\xff"}
 	for _, dir := range []string{"a/", "b/", "c/"} {
@@ -136,7 +136,7 @@ func prefixEnd(prefix []byte) []byte {
 	return []byte{0}
 }
 
-// rangeKind has the conditions at the place of a range.
+// rangeKind describes which options a range may use, given the request that contains it.
 type rangeKind struct {
 	// stable: the request writes nothing, so the same range can be requested again, which the
 	// comparison of sorted answers may need.
@@ -250,7 +250,7 @@ func (g *Generator) deleteRange() *pb.DeleteRangeRequest {
 	return r
 }
 
-// wipe deletes every key, and requests hashes without any key.
+// wipe deletes every key, and requests ranges and hashes of the empty store.
 func (g *Generator) wipe() []Operation {
 	ops := []Operation{{&pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: g.chance(50)}}}
 	look := func(at int64) {
@@ -296,7 +296,7 @@ func (g *Generator) compaction() []Operation {
 		r.Revision = now
 	}
 	if r.Revision == 0 && compacted < 0 {
-		r.Revision = -1 // an error of 3.7; see versions.md
+		r.Revision = -1 // avoids a bug of 3.7; see versions.md
 	}
 	if !r.Physical {
 		g.sweeping = sweptAfter
@@ -318,7 +318,8 @@ func (g *Generator) compaction() []Operation {
 	return ops
 }
 
-// swept waits until a compaction in the background has ended.
+// swept returns a physical compaction, which waits for the one in the background. If there is
+// no revision to compact, it returns a put first.
 func (g *Generator) swept() Operation {
 	if g.state.revision <= g.state.compacted {
 		g.sweeping = 1 // there must be a revision to compact
@@ -335,8 +336,8 @@ func (g *Generator) hashKV() Operation {
 	return Operation{r}
 }
 
-// comparable reports whether both sides return a hash at a revision. 3.4 refuses the one at the
-// compaction itself.
+// comparable reports whether the answers to HashKV at a revision can be compared. 3.4 refuses
+// the compacted revision, so that hash must have been recorded before the compaction.
 func (g *Generator) comparable(revision int64) bool {
 	return revision != g.state.compacted || g.state.atCompaction[revision] != nil
 }

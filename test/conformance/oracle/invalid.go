@@ -74,8 +74,8 @@ func (g *Generator) spoil(r *pb.TxnRequest) {
 	*branch = append((*branch)[:at:at], append([]*pb.RequestOp{bad}, (*branch)[at:]...)...)
 }
 
-// duplicate returns a transaction that uses one key twice, in a place where that is or is not
-// allowed.
+// duplicate returns a transaction that uses one key twice, in a way that may or may not be
+// valid.
 func (g *Generator) duplicate() *pb.TxnRequest {
 	key := g.key()
 	put := func() *pb.RequestOp { return putOp(&pb.PutRequest{Key: key, Value: g.value()}) }

@@ -9,7 +9,7 @@ import (
 // shrinkWithin is the time limit for the search of a shorter history.
 const shrinkWithin = 90 * time.Second
 
-// Shrink searches a short history that still ends in a mismatch, with new members for each
+// Shrink searches for a short history that still ends in a mismatch, with new members for each
 // attempt. It returns the shortest that it finds within the time limit.
 func Shrink(c Config, found *Mismatch) *Mismatch {
 	best := found
@@ -49,7 +49,7 @@ func dropChunks(chunk int, best **Mismatch, try func([]Operation) bool) bool {
 	return any
 }
 
-// replay runs operations on new members and returns the final mismatch, nil if there is none.
+// replay runs operations on new members and returns the first mismatch, nil if there is none.
 func replay(c Config, ops []Operation) *Mismatch {
 	p, err := newPair(c)
 	if err != nil {

@@ -167,8 +167,8 @@ func (g *Generator) number(seen int64, others ...int64) int64 {
 	return pick(g, others...)
 }
 
-// wideTxn returns a transaction at the limit of 128 operations or one above it, in one list or
-// shared with a nested transaction.
+// wideTxn returns a transaction of 127 to 129 operations, around the limit of 128, in one list
+// or shared with a nested transaction.
 func (g *Generator) wideTxn() *pb.TxnRequest {
 	r := &pb.TxnRequest{}
 	n := 127 + g.rng.IntN(3)

@@ -44,8 +44,8 @@ func (s *session) Close() {
 	s.end()
 }
 
-// write writes the fencing token to a key if turn is true. The token is the creation revision in
-// that condition.
+// write writes the fencing token to a key if the comparison turn holds. The token is the
+// creation revision in turn. write returns false only if the comparison is known to have failed.
 func (s *session) write(ctx context.Context, turn clientv3.Cmp, key string) bool {
 	token := turn.GetCompare().GetCreateRevision()
 	res, err := s.c.Txn(ctx).If(turn).Then(clientv3.OpPut(key, fmt.Sprint(token))).Commit()

@@ -19,7 +19,8 @@ func (t Tally) String() string {
 	return fmt.Sprintf("%d guarded writes of %d owners; ownership ended %d times", t.Writes, t.Owners, t.Moved)
 }
 
-// Judge checks all events, in order, from before the first key under the prefix.
+// Judge checks the writes to the key guarded. events must be complete and in order, and begin
+// before the first key under prefix was created.
 func Judge(events []outside.Event, prefix, guarded string) (Tally, error) {
 	var t Tally
 	queue := map[string]int64{} // creation revisions of the keys

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Judge checks the operations of an epoch. late has those that Settle has returned for it. The
+// Judge checks the operations of an epoch. late is the result of Settle for that epoch. The
 // error names the contradicting operations.
 func (l *Ledger) Judge(ops, late []*Op) error {
 	var answered []*Op

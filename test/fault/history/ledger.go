@@ -30,9 +30,9 @@ func (l *Ledger) Revision() int64 { return int64(len(l.changes)) + 1 }
 func (l *Ledger) At(revision int64) Change { return l.changes[revision-2] }
 
 // Settle processes the finished operations of an epoch, and determines the change of every
-// revision up to to. look reads a change from the cluster. Settle returns the operations with
-// an unknown outcome that had an effect, with their Revision. Those of earlier epochs have a
-// Call of 0.
+// revision up to and including the argument to. look reads a change from the cluster. Settle
+// returns the operations with an unknown outcome that had an effect, with their Revision. Those
+// of earlier epochs have a Call of 0.
 func (l *Ledger) Settle(ops []*Op, to int64, look func(revision int64) (Change, error)) (late []*Op, err error) {
 	from := l.Revision()
 	known := make([]*Op, max(0, to-from))
@@ -81,7 +81,7 @@ func (l *Ledger) Settle(ops []*Op, to int64, look func(revision int64) (Change, 
 	return late, nil
 }
 
-// claim finds the write for a change, and removes it.
+// claim removes and returns the pending write that caused a change, or nil if there is none.
 func (l *Ledger) claim(c Change) *Op {
 	if !c.Deleted {
 		o := l.puts[c.Value]

@@ -26,8 +26,8 @@ const (
 	Answered                // it was executed
 )
 
-// KV is a record from the view of a client. The zero Value of a Version above 0 is an empty
-// value.
+// KV is a record from the view of a client. If Version is above 0, the key exists, even if
+// Value is empty.
 type KV struct {
 	Key, Value           string
 	Create, Mod, Version int64
@@ -54,7 +54,7 @@ type Op struct {
 	Succeeded bool   // a Swap has put; a Delete has found the key
 	Found     []KV   // the read records, or the previous ones
 	Member    uint64 // ID of the answering member
-	Life      int    // the life of that member; 0 if unknown
+	Life      int    // which run of that member's process answered; 0 if unknown
 }
 
 // reads reports whether the operation never changes anything.

@@ -65,13 +65,13 @@ func (o *Op) rank() int {
 // a revision comes after the write that has made this revision. That write comes after all
 // answers with lower revisions, and so after their calls. sharpen therefore moves calls to
 // later times. The calls are then in the order of the revisions, and the search, which tries
-// operations in the order of their calls, hardly has to go back. If no time would be left for
-// an operation, its call is not moved, and the search fails. Each nanosecond is multiplied, so
-// that no two times are equal.
+// operations in the order of their calls, rarely backtracks. If no time would be left for
+// an operation, its call is not moved, and the search fails. Times are scaled by the number of
+// operations, so that each call gets a distinct time.
 func sharpen(all []*Op) []porcupine.Operation {
 	n := int64(len(all))
 	var ops []porcupine.Operation
-	var written, latest int64 // calls of the last write, and of all operations so far
+	var written, latest int64 // the latest call time of a write, and of any operation
 	for i, o := range all {
 		if o.writes() {
 			written = max(written, latest, o.Call)
@@ -154,8 +154,8 @@ func modification(before []KV) int64 {
 	return before[0].Mod
 }
 
-// apply returns the next revision. i is the index of the key, or its place if it does not
-// exist.
+// apply returns the content after a write. i is the index of the key, or its place if it does
+// not exist.
 func (c content) apply(o *Op, i int, there bool) content {
 	next := content{c.revision + 1, slices.Clone(c.kvs)}
 	switch {

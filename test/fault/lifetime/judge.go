@@ -15,7 +15,7 @@ const (
 )
 
 // Renewal is a call that renews a lease, or that has granted it. Times are in nanoseconds since
-// a moment that all share.
+// a common origin.
 type Renewal struct {
 	Call, Return int64 // Return is also set after a timeout
 	Outcome      Outcome
@@ -51,8 +51,8 @@ func (t Tally) String() string {
 		t.Leases, t.Renewals, t.Longest.Round(time.Millisecond), t.Promised, t.Ended, t.LastAfter.Round(time.Millisecond))
 }
 
-// Judge checks leases. From calm on there are no faults. late is how long a lease may exist
-// after its end, or after calm if that is later.
+// Judge checks leases. From calm on there are no faults. A lease may exist for its TTL plus
+// late after its last possible renewal, or after calm if that is later.
 func Judge(leases []*Lease, calm int64, late time.Duration) (Tally, error) {
 	t := Tally{Leases: len(leases)}
 	for _, l := range leases {

@@ -15,7 +15,7 @@ const (
 	underWay = 64
 )
 
-// conn is a connection through a door: the accepted one, and one to the member.
+// conn is a proxied connection: near was accepted at a door, and far leads to the member.
 type conn struct {
 	near, far net.Conn
 	done      chan struct{} // closed when it has ended
@@ -35,7 +35,7 @@ func (c *conn) reset() {
 	})
 }
 
-// close closes it normally.
+// close closes both sides without a reset.
 func (c *conn) close() {
 	c.once.Do(func() {
 		close(c.done)
@@ -44,14 +44,14 @@ func (c *conn) close() {
 	})
 }
 
-// piece is the result of one read, with the time of its arrival.
+// piece is the result of one read, with the time at which to deliver it.
 type piece struct {
 	data []byte
 	due  time.Time
 }
 
 // carry copies bytes from one side to the other over the link until the connection has ended.
-// first was read before.
+// It begins with first, the bytes that were already read.
 func (c *conn) carry(l *link, from, to net.Conn, first []byte) {
 	l.add(c)
 	defer l.remove(c)
@@ -100,7 +100,7 @@ func (c *conn) routineArrive(l *link, to net.Conn, pieces <-chan piece) {
 	}
 }
 
-// passes waits while the link holds bytes back.
+// passes waits while the link holds bytes back. It returns false if the connection ends first.
 func (c *conn) passes(l *link) bool {
 	for {
 		rule, changed := l.now()
@@ -115,7 +115,7 @@ func (c *conn) passes(l *link) bool {
 	}
 }
 
-// wait returns false if the connection ends before.
+// wait sleeps for d. It returns false if the connection ends first.
 func (c *conn) wait(d time.Duration) bool {
 	if d <= 0 {
 		return true

@@ -14,8 +14,8 @@ const (
 	// Swallow loses them. A connection that has lost bytes is reset when the link is healed,
 	// because no network delivers a stream with a gap.
 	Swallow
-	// Hold delays them until the link is healed, like a network that returns before any side
-	// has given up.
+	// Hold delays them until the link is healed, like a network that recovers before either
+	// side times out.
 	Hold
 )
 

@@ -114,7 +114,7 @@ func (n *Network) Reset(a, b int) {
 	}
 }
 
-// Close ends everything and waits for it.
+// Close closes all doors and connections, and waits for their goroutines.
 func (n *Network) Close() error {
 	var errs []error
 	for _, l := range n.doors {
@@ -196,7 +196,7 @@ func (n *Network) host(i int) Host {
 	return n.mu.hosts[i]
 }
 
-// named returns the member with an ID.
+// named returns the index of the host with this member ID, or -1.
 func (n *Network) named(id uint64) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -215,7 +215,7 @@ func (n *Network) disturbed(i int) bool {
 	return false
 }
 
-// add returns false if the network is closed.
+// add registers a connection. It returns false if the network is closed.
 func (n *Network) add(c *conn, e ends) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

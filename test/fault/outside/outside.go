@@ -50,7 +50,7 @@ type Lease struct {
 // turn, it writes its fencing token to Guarded a few times, on the condition that it is still
 // its turn.
 type Contest struct {
-	// an election with this name; otherwise a lock
+	// Election means that Name is the name of an election; otherwise it names a lock.
 	Election      bool
 	Name, Guarded string
 	// Seed is for random numbers, such as the length of pauses.
@@ -61,7 +61,7 @@ type Contest struct {
 const (
 	SessionTTL     = 2 // in seconds
 	SessionWithin  = 5 * time.Second
-	WaitsAtLeast   = 100 * time.Millisecond // for its turn
+	WaitsAtLeast   = 100 * time.Millisecond // the shortest timeout of a wait for the turn
 	WaitsAtMost    = 3 * time.Second
 	WritesOfATurn  = 3
 	WriteWithin    = time.Second
@@ -84,7 +84,7 @@ type Turn struct {
 type Event struct {
 	Revision, Created int64
 	Change            history.Change
-	// Had means that the key existed before, with the record Before.
+	// Had means that the key existed before, with the value Before.
 	Had    bool
 	Before string
 }

@@ -8,8 +8,8 @@ import (
 // Never is the time of an event that has not happened.
 const Never = math.MaxInt64 / 4
 
-// Span is the time in which something is valid. Times are in nanoseconds since a moment that
-// all share.
+// Span is the time in which a permission or a password is valid. Times are in nanoseconds since
+// a common origin.
 type Span struct {
 	Asked int64 // when it was requested: it is not valid before
 	Given int64 // when that was acknowledged: it is valid from then on; else Never
@@ -59,7 +59,7 @@ const (
 // Call is a call of a user.
 type Call struct {
 	Kind           Kind
-	User, Password string // Password is that of the login for the token
+	User, Password string // Password was used to obtain the token
 	Area           string
 	Value          string // of a Put; each is unique
 	// Since is the time of the login call for the token. Lasting means that the token is valid

@@ -1,7 +1,7 @@
 // Package rights records the answers to clients while administrators change permissions, and
 // checks them.
 //
-// A permission or a password is valid during a Span whose limits are not exactly known. It may
+// A permission or a password is valid during a Span with uncertain bounds. It may
 // be valid from its request until its end was acknowledged. It must be valid from its
 // acknowledgement until its end was requested. The administrators must ensure that a change
 // with an unknown outcome cannot take effect later: names of users and roles are never used
@@ -9,11 +9,11 @@
 //
 // The checks are:
 //
-//   - No call was answered whose permission or password was certainly invalid when it was
+//   - No call was answered if its permission or password was certainly invalid when it was
 //     sent. For a write, this holds for the time that follows from its revision. A
 //     serializable read may use an older state, because its member may lag.
 //   - No refused write was executed, and none that was never sent. None was executed
 //     twice, and no acknowledged write is missing.
-//   - No call was refused whose permission and password were certainly valid, except for
+//   - No call was refused if its permission and password were certainly valid, except for
 //     serializable reads. The same holds for logins.
 package rights

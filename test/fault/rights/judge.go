@@ -173,7 +173,7 @@ func (x *index) judge(c *Call, from, to int64, t *Tally) error {
 	return nil
 }
 
-// may reports whether a call may have been permitted at some moment between two others.
+// may reports whether a call may have been permitted at some moment in the interval [from, to].
 func (x *index) may(c *Call, w *Password, from, to int64) bool {
 	from, to = max(from, w.Asked), min(to, w.Gone)
 	if c.Kind == Login {

@@ -25,7 +25,7 @@ type Crash interface {
 	// Writes returns what survives of a file's unsynced writes, which are in the order in which
 	// they were made. They include writes with a failed sync, because some of their bytes may
 	// have reached the disk. The result is applied in order, and may have parts of the writes.
-	// Writes must not change their Data.
+	// The method must not modify the Data of unsynced.
 	Writes(path string, unsynced []Write) []Write
 }
 

@@ -50,11 +50,11 @@ var _ vfs.FS = (*FS)(nil)
 // node is a file or a directory, with its durable contents.
 type node struct {
 	dir   bool
-	links int // names of a file
+	links int // the number of hard links
 
 	data    []byte
 	durable []byte
-	dropped []Write // in memory after a failed sync: no later sync writes them
+	dropped []Write // writes with a failed sync: readable, but later syncs skip them
 	writes  []Write // since the last sync
 
 	names        map[string]*node
@@ -87,9 +87,10 @@ func New() *FS {
 	return fs
 }
 
-// Inject sets a function that is called before every call. If it returns an error, the call
-// returns that error and does nothing. After a failed sync of a file, later syncs ignore its
-// bytes: see the package comment. The function must not call the FS. nil removes it.
+// Inject sets a function that is called before every operation that has an Op. If it returns an
+// error, the operation fails with that error and does nothing. After a failed sync of a file,
+// later syncs ignore its bytes: see the package comment. The function must not call the FS. nil
+// removes it.
 func (d *FS) Inject(fault func(op Op, path string) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -190,7 +191,7 @@ func (d *FS) parent(op, name string) (dir *node, base string, err error) {
 	return dir, path.Base(clean), err
 }
 
-// bind gives n a name. A file with that name loses it.
+// bind links n into dir under name, replacing any existing entry.
 func (d *FS) bind(dir *node, name string, n *node) {
 	d.change(dir, change{{name, n}})
 }
@@ -225,14 +226,14 @@ func (n *node) sync() {
 	n.writes = nil
 }
 
-// failSync is a sync that fails. The bytes stay in memory, where they count as written. Reads
-// return them, but only bytes that are written again become durable with a later sync. Names
-// wait for the next sync, as in a journal.
+// failSync simulates a failed sync. The bytes stay in memory, where they count as written.
+// Reads return them, but only bytes that are written again become durable with a later sync.
+// Directory changes stay pending until the next sync, as in a journal.
 func (n *node) failSync() {
 	n.dropped, n.writes = append(n.dropped, n.writes...), nil
 }
 
-// uncovered returns the parts of writes outside of by.
+// uncovered returns the parts of writes that do not overlap the argument by.
 func uncovered(writes []Write, by Write) []Write {
 	var left []Write
 	for _, w := range writes {

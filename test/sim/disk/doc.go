@@ -5,13 +5,13 @@
 // to its last Sync, and the names of a directory up to the directory's last Sync. CrashImage
 // returns the FS after a power cut. A Crash selects which other changes survive: writes may be
 // lost, reordered and torn, and the latest names of a directory may be lost. KillImage returns
-// the FS for the next process if only this one has ended.
+// the FS for the next process after a process kill without a power cut.
 //
 // # Invariants
 //
 //   - The same calls and the same Crash give the same image. The package has no clock, no
-//     random numbers and no goroutine; all times are zero.
-//   - Synced data is in every image. An image shares no memory with its disk.
+//     unseeded randomness and no goroutine; all times are zero.
+//   - Synced data is in every image. An image shares no mutable memory with its disk.
 //   - A failed sync leaves the bytes of a file in memory, as Linux does. Reads return
 //     them, later syncs succeed without writing them, and a power cut may restore the old
 //     bytes. Bytes that are written again after the failure become durable with the next
@@ -20,7 +20,7 @@
 //     journaling file system. A rename within a directory is one change. Bytes of a file
 //     become durable in any order, by sectors. Only some kinds of Crash tear a sector.
 //
-// The tests of packages that use the disk call it, and test/sim. FS.Inject adds faults,
-// FS.SetCapacity makes a full disk, FS.Flip damages bits. Any goroutine may use an FS, because
-// the storage engine has several.
+// The package is used by test/sim and by the tests of packages that access the disk. FS.Inject
+// adds faults, FS.SetCapacity makes a full disk, FS.Flip damages bits. Any goroutine may use an
+// FS, because the storage engine has several.
 package disk

@@ -21,7 +21,7 @@ type State struct {
 	Users    map[string]User
 	Roles    map[string]Role
 
-	// every has a key from each part of the keys that any two ranges can distinguish.
+	// every has a sample key from each interval into which range bounds divide the keyspace.
 	every []string
 }
 
@@ -83,7 +83,7 @@ func (r Range) Compare(o Range) int {
 	return cmp.Or(strings.Compare(r.Key, o.Key), strings.Compare(r.End, o.End))
 }
 
-// empty reports whether the range ends before it begins.
+// empty reports whether the range ends at or before its start.
 func (r Range) empty() bool { return r.End != "" && r.End != "\x00" && r.End <= r.Key }
 
 // judge checks the user of one request in a state.
@@ -168,7 +168,7 @@ func (j judge) check(right authpb.Permission_Type, r Range) func() error {
 	return func() error { return j.keys(right, r) }
 }
 
-// where returns a check, or one that always succeeds.
+// where returns check if wanted is true, and otherwise a check that always succeeds.
 func where(wanted bool, check func() error) func() error {
 	if !wanted {
 		return func() error { return nil }
