@@ -145,13 +145,14 @@ func (op *Op) span() {
 func PrefixEnd(prefix string) string { return string(prefixEnd([]byte(prefix))) }
 
 func prefixEnd(prefix []byte) []byte {
-	end := bytes.TrimRight(prefix, "\xff")
-	if len(end) == 0 {
-		return []byte{0}
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] < 0xff {
+			end := bytes.Clone(prefix[:i+1])
+			end[i]++
+			return end
+		}
 	}
-	end = bytes.Clone(end)
-	end[len(end)-1]++
-	return end
+	return []byte{0}
 }
 
 // Err returns an error if the operation is invalid.
