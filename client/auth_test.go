@@ -223,7 +223,7 @@ func TestLogin_FindsAMemberThatMakesTokens(t *testing.T) {
 		require.NoError(t, err)
 	}
 
-	_, err := connectTo(t, Config{Endpoints: []string{a.address}}).Authenticate(within(t, time.Minute), "u", "p")
+	_, err := connectTo(t, Config{Endpoints: []string{a.address, b.address}, DialTimeout: 2 * time.Second}).Authenticate(within(t, time.Minute), "u", "p")
 	require.ErrorIs(t, err, errs.VerifyOnly)
 }
 

@@ -175,7 +175,7 @@ func (c *Client) invoke(ctx context.Context, conn *grpc.ClientConn, token string
 func (c *Client) repeat(ctx context.Context, m method, attempt func(token string) error) error {
 	pause, logins := firstPause, 0
 	reason := "" // the error text of the previous attempt
-	for {
+	for first := time.Now(); ; {
 		token, began := c.auth.current(), time.Now()
 		err := attempt(token)
 		if e := c.logger.Check(zap.DebugLevel, "call"); e != nil {
@@ -194,6 +194,8 @@ func (c *Client) repeat(ctx context.Context, m method, attempt func(token string
 			return &ended{ctx.Err(), reason}
 		case m.reads && ctx.Err() != nil && status.Code(err) == codes.Unavailable: // ctx ended before the retry
 			return &ended{ctx.Err(), err.Error()}
+		case errors.Is(err, errs.VerifyOnly) && time.Since(first) > c.config.DialTimeout: // no member seems to make tokens
+			return err
 		case !c.mayRepeat(ctx, m, err):
 			return err
 		}
