@@ -2,6 +2,7 @@ package web
 
 import (
 	"encoding/json"
+	"io"
 	"net/http"
 	"os"
 	"runtime"
@@ -21,19 +22,36 @@ func serveVariables(w http.ResponseWriter, more map[string]any) {
 	_ = json.NewEncoder(w).Encode(all) // an error means that the client is gone
 }
 
-// withoutSecrets returns the arguments of a command without the values of passwords.
+// serveCommandLine serves /debug/pprof/cmdline: the arguments, separated by zero bytes.
+func serveCommandLine(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	_, _ = io.WriteString(w, strings.Join(withoutSecrets(os.Args), "\x00")) // an error means that the client is gone
+}
+
+// withoutSecrets returns the arguments of a command without passwords.
 func withoutSecrets(arguments []string) []string {
-	const secret = "password"
 	shown := make([]string, len(arguments))
+	flag := "" // the previous argument, if it is a flag without a value
 	for i, a := range arguments {
-		name, _, set := strings.Cut(a, "=")
-		switch {
-		case set && strings.Contains(name, secret):
-			a = name + "=***"
-		case i > 0 && strings.HasPrefix(arguments[i-1], "-") && strings.HasSuffix(arguments[i-1], secret):
-			a = "***"
+		name, value, set := strings.Cut(a, "=")
+		if shown[i] = masked(flag, a); shown[i] == a && set {
+			shown[i] = name + "=" + masked(name, value)
 		}
-		shown[i] = a
+		if flag = ""; !set && strings.HasPrefix(a, "-") {
+			flag = a
+		}
 	}
 	return shown
+}
+
+// masked returns the value of a flag without a password. A user may be given as name:password.
+func masked(flag, value string) string {
+	if strings.Contains(flag, "password") {
+		return "***"
+	}
+	if name, _, both := strings.Cut(value, ":"); both && strings.HasSuffix(flag, "user") {
+		return name + ":***"
+	}
+	return value
 }
