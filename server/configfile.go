@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -126,7 +127,8 @@ func (f *configFile) merge(prefix string, value *yaml.Node) error {
 	if value.Kind != yaml.SequenceNode {
 		return f.section(prefix, value)
 	}
-	for _, one := range value.Content {
+	for _, one := range slices.Backward(value.Content) { // earlier mappings override later ones
+		clear(f.seen)
 		if err := f.section(prefix, one); err != nil {
 			return err
 		}

@@ -112,3 +112,11 @@ func TestConfigFile_ObjectAsASection(t *testing.T) {
 		require.Equal(t, `{"maxsize":5}`, c.LogRotationJSON)
 	}
 }
+
+func TestConfigFile_TheFirstMergedMappingCounts(t *testing.T) {
+	c, _, warnings, err := fromFile(t, "<<: [{name: first}, {name: second, max-txn-ops: 7}]\n")
+	require.NoError(t, err)
+	require.Empty(t, warnings)
+	require.Equal(t, "first", c.Name)
+	require.EqualValues(t, 7, c.MaxTxnOps)
+}
