@@ -138,7 +138,7 @@ func (m *Member) start(ctx context.Context) error {
 		return err
 	}
 	if err := m.startArchive(); err != nil {
-		return err
+		return errors.Join(err, m.state.Data.Log.Close()) // later the replica closes the log
 	}
 	if err := m.assemble(began); err != nil {
 		return err

@@ -163,11 +163,16 @@ func (s *State) Drop(m *raftpb.SnapshotMetadata) {
 
 // Install implements replica.State. Readers of the old state end, or get store.ErrReplaced and
 // retry.
-func (s *State) Install(m *raftpb.SnapshotMetadata) error {
+func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 	next, err := s.Data.Take(m.GetIndex(), m.GetTerm())
 	if err != nil {
 		return err
 	}
+	defer func() {
+		if err != nil { // the files stay for the next start
+			err = errors.Join(err, next.Store.Retire())
+		}
+	}()
 	a, _, err := next.Store.Applied()
 	if err != nil {
 		return err
