@@ -16,7 +16,7 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// firstPart is the number of keys in the first part of a streamed range.
+// firstPart limits the keys in the first part of a streamed range.
 const firstPart = 10
 
 // rangeStream serves KV.RangeStream: a range in parts, all at one revision. The last part has
@@ -82,13 +82,13 @@ func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.
 	keys, want, begun := 0, firstPart, false
 	if !r.CountOnly {
 		err = l.Each(func(record []byte) error {
-			if keys == want {
+			if keys == want || len(part) > 2*s.c.MaxRequestBytes { // large values may follow many small ones
 				begun = true
 				if err := stream.Send(encoded(appendPart(nil, part))); err != nil {
 					return err
 				}
 				w.moved()
-				want = nextPart(want, len(part), s.c.MaxRequestBytes)
+				want = nextPart(keys, len(part), s.c.MaxRequestBytes)
 				part, keys = part[:0], 0
 			}
 			part = protowire.AppendTag(part, 2, protowire.BytesType)
