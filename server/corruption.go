@@ -18,8 +18,8 @@ import (
 
 // Bounds of a comparison of hashes.
 const (
-	// hashTimeout limits the time in which the other members compute their hashes. A member reads
-	// all of its keys for one.
+	// hashTimeout is how much longer than this member the others may take to compute their hashes. A
+	// member reads all of its keys for one. It also limits the proposal of an alarm.
 	hashTimeout = 30 * time.Second
 	// hashRounds limits the attempts to get comparable hashes. They are not comparable after a
 	// compaction in between.
@@ -211,18 +211,20 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 			others = append(others, otherHash{id: one.ID})
 		}
 	}
-	asking, cancel := context.WithTimeout(ctx, hashTimeout) // the hash of this member has no time limit
+	began := time.Now()
+	if own, _, err = m.service.HashKV(ctx, revision); err != nil || len(ask) == 0 {
+		return own, others, err
+	}
+	// The other members need about as long for their hashes as this one did.
+	asking, cancel := context.WithTimeout(ctx, hashTimeout+time.Since(began))
 	defer cancel()
-	for round := range hashRounds {
-		if round > 0 && !pause(asking) {
-			break
-		}
-		if own, _, err = m.service.HashKV(ctx, revision); err != nil || len(ask) == 0 {
+	for round := 1; !m.askHashes(asking, own, ask, others) && revision == 0 && round < hashRounds && pause(asking); round++ {
+		if own, _, err = m.service.HashKV(ctx, revision); err != nil {
 			return own, others, err
 		}
-		if all := m.askHashes(asking, own, ask, others); all || revision != 0 {
-			break
-		}
+	}
+	if err := ctx.Err(); err != nil {
+		return own, others, err
 	}
 	for i, o := range others {
 		switch {

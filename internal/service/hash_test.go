@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
@@ -19,7 +18,7 @@ func TestHash_EndsWithItsCallerOrTheMember(t *testing.T) {
 	require.NoError(t, err)
 	cancel()
 	_, _, err = f.service.HashKV(ctx, 0)
-	require.Equal(t, codes.Canceled, status.Code(err))
+	require.ErrorIs(t, err, context.Canceled)
 
 	f.service.Drain()
 	for _, method := range []string{"Hash", "HashKV"} {

@@ -3,8 +3,6 @@ package service
 import (
 	"context"
 
-	"google.golang.org/grpc/status"
-
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/machine"
@@ -84,7 +82,7 @@ func (s *Service) answerHash(c *rpc.Call, revision int64) {
 }
 
 // HashKV returns the hash of the keys up to a revision (0 for the present one), and the present
-// revision. It reads all keys. Errors: errs.Compacted, errs.FutureRev, errs.Stopped, or the status of an ended ctx.
+// revision. It reads all keys. Errors: errs.Compacted, errs.FutureRev, errs.Stopped, or that of ctx.
 func (s *Service) HashKV(ctx context.Context, revision int64) (h mvcc.Hash, current int64, err error) {
 	err = s.inView(func(view *machine.View) (err error) {
 		h, err = view.Keys.HashWhile(revision, s.stillWanted(ctx))
@@ -102,7 +100,7 @@ func (s *Service) stillWanted(ctx context.Context) func() error {
 		case <-s.drain:
 			return errs.Stopped
 		default:
-			return status.FromContextError(ctx.Err()).Err()
+			return ctx.Err()
 		}
 	}
 }

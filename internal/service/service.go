@@ -247,6 +247,9 @@ func statusOf(err error) (codes.Code, string) {
 	if errors.Is(err, store.ErrDead) {
 		err = errs.Stopped
 	}
+	if err == context.Canceled || err == context.DeadlineExceeded {
+		err = status.FromContextError(err).Err()
+	}
 	if st, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
 		return st.GRPCStatus().Code(), st.GRPCStatus().Message()
 	}
