@@ -5,6 +5,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/mvcc"
 )
 
 // Quota limits the bytes of all records that are not compacted. 0 or less means no limit.
@@ -38,6 +39,27 @@ func costOfOps(ops []*etcdserverpb.RequestOp) (cost int64) {
 		}
 	}
 	return cost
+}
+
+// CopiedByPut returns about how many bytes a put writes in addition to its cost. With ignore_value it
+// writes the present value again.
+func CopiedByPut(v *mvcc.View, r *etcdserverpb.PutRequest) int64 {
+	if !r.GetIgnoreValue() {
+		return 0
+	}
+	return v.RecordSize(r.Key)
+}
+
+// CopiedByTxn is like CopiedByPut, for the branch of a transaction that copies more.
+func CopiedByTxn(v *mvcc.View, r *etcdserverpb.TxnRequest) (most int64) {
+	for _, branch := range [][]*etcdserverpb.RequestOp{r.GetSuccess(), r.GetFailure()} {
+		var n int64
+		for _, op := range branch {
+			n += CopiedByPut(v, op.GetRequestPut()) + CopiedByTxn(v, op.GetRequestTxn())
+		}
+		most = max(most, n)
+	}
+	return most
 }
 
 // Exceeded reports whether a request of this cost would exceed the quota if inUse bytes are

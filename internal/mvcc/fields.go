@@ -84,7 +84,7 @@ func (l *Listing) writePiece(field protowire.Number, list []found, size int, out
 // take copies a record to f.kv, which is its place in the message.
 func (f *found) take(record []byte) error {
 	if len(record) != len(f.kv) {
-		return fmt.Errorf("mvcc: the record of revision %d.%d has %d bytes instead of %d", f.version.main, f.version.sub, len(record), len(f.kv))
+		return fmt.Errorf("mvcc: the record of revision %d.%d has %d bytes instead of %d", f.version.main, f.version.revision().Sub, len(record), len(f.kv))
 	}
 	copy(f.kv, record)
 	return nil

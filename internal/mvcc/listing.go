@@ -28,7 +28,7 @@ type pins struct {
 	}
 }
 
-// pin is the pin of one reader.
+// pin keeps the sweep below the revision of one reader.
 type pin struct {
 	revision int64
 	heavy    bool

@@ -44,6 +44,14 @@ func (v *View) at(head *version, rev int64) *version {
 // Keys returns the number of live keys.
 func (v *View) Keys() int { return v.tree.len() }
 
+// RecordSize returns the size of the encoded KeyValue of a key, or 0 if the key does not exist.
+func (v *View) RecordSize(key []byte) int64 {
+	if ver := v.at(v.tree.get(view(key)), v.Revision); ver != nil {
+		return int64(ver.size)
+	}
+	return 0
+}
+
 // Result is the answer to a range request, without its header.
 type Result struct {
 	// KVs holds encoded KeyValue messages. They are shared and must not be
@@ -358,7 +366,7 @@ func fill(list []found, load loader) (bool, error) {
 	for i := range list {
 		kv, err := load(list[i].version)
 		if err != nil {
-			return true, fmt.Errorf("mvcc: value of revision %d.%d: %w", list[i].version.main, list[i].version.sub, err)
+			return true, fmt.Errorf("mvcc: value of revision %d.%d: %w", list[i].version.main, list[i].version.revision().Sub, err)
 		}
 		if kv == nil {
 			return false, nil

@@ -56,12 +56,14 @@ func (s *Service) alarms(revision int64, list []member.Alarm) *etcdserverpb.Alar
 //
 // If the quota is exceeded, hasRoom raises the alarm NOSPACE. If the disk is low on space, it
 // does not: only this member is affected, and writes resume as soon as there is space.
-func (s *Service) hasRoom(cost int64) bool {
+//
+// The bytes that the request copies from stored values count for the disk only.
+func (s *Service) hasRoom(cost, copied int64) bool {
 	if s.c.Quota.Exceeded(s.c.Machine.View().Keys.InUse, cost) {
 		s.raiseNoSpace()
 		return false
 	}
-	return cost == 0 || s.c.Space.Admit(cost)
+	return cost == 0 || s.c.Space.Admit(cost+copied)
 }
 
 // raiseNoSpace proposes the alarm NOSPACE of this member, unless it is raised already. It does

@@ -159,7 +159,7 @@ func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, ad
 		s.afterBarrier(c, func() { s.putAgain(c, true, admitted) })
 		return
 	}
-	if err == nil && !s.hasRoom(machine.CostOfPut(r)) {
+	if err == nil && !s.hasRoom(machine.CostOfPut(r), machine.CopiedByPut(s.c.Machine.View().Keys, r)) {
 		err = errs.NoSpace
 	}
 	if err != nil {
@@ -310,7 +310,7 @@ func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload [
 		s.afterBarrier(c, func() { s.txnAgain(c, true, admitted) })
 		return
 	}
-	if err == nil && !s.hasRoom(machine.CostOfTxn(r)) {
+	if err == nil && !s.hasRoom(machine.CostOfTxn(r), machine.CopiedByTxn(s.c.Machine.View().Keys, r)) {
 		err = errs.NoSpace
 	}
 	if err != nil {

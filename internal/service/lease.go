@@ -23,7 +23,7 @@ func (s *Service) leaseGrant(c *rpc.Call) {
 	if !decode(c, &r) {
 		return
 	}
-	if !s.hasRoom(machine.CostOfGrant) {
+	if !s.hasRoom(machine.CostOfGrant, 0) {
 		fail(c, errs.NoSpace)
 		return
 	}

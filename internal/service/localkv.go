@@ -110,7 +110,7 @@ func (k localKV) apply(ctx context.Context, r *etcdserverpb.TxnRequest) (*machin
 			caughtUp = true
 			continue
 		}
-		if err == nil && !k.s.hasRoom(machine.CostOfTxn(r)) {
+		if err == nil && !k.s.hasRoom(machine.CostOfTxn(r), 0) {
 			err = errs.NoSpace
 		}
 		if err != nil {

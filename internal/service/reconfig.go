@@ -27,8 +27,8 @@ func (s *Service) mayAddVoter() error {
 	return nil
 }
 
-// mayAddLearner returns an error if the cluster would lose its quorum with one more voter that
-// is down, because a learner is added to become a voter. A cluster with a single voter may
+// mayAddLearner treats the learner as a future voter. With StrictReconfig, it returns an error if the
+// connected voters would be no quorum of the larger cluster. A cluster with a single voter may
 // always add a learner.
 func (s *Service) mayAddLearner() error {
 	voters, _ := s.voters(0)
@@ -41,8 +41,8 @@ func (s *Service) mayAddLearner() error {
 // quorumWithOneMore returns the quorum after one more voter was added.
 func quorumWithOneMore(voters []uint64) int { return (len(voters)+1)/2 + 1 }
 
-// mayRemove returns an error if the cluster needs the member for its quorum, or if it is
-// the last voter.
+// mayRemove returns an error if the member is the last voter or, with StrictReconfig, is needed for the
+// quorum.
 func (s *Service) mayRemove(id uint64) error {
 	one, ok := s.c.Machine.View().Members.Get(id)
 	rest, started := s.voters(id)
