@@ -59,7 +59,8 @@ type Limits struct {
 	// ConnWindow is the receive window of a connection: request bytes received and not yet
 	// handled. The default is 4 MiB.
 	ConnWindow int
-	// StreamWindow is the initial receive window of a stream. It is extended only after the
+	// StreamWindow is the initial receive window of a stream. Except for padding, it is extended only
+	// after the
 	// length prefix of a message was accepted. The default is 64 KiB.
 	StreamWindow int
 	// PartialBytes limits the bytes of incomplete messages per connection. The call that exceeds

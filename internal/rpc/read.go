@@ -299,6 +299,10 @@ func (c *Conn) onData(f *http2.DataFrame) error {
 	call.remoteEnded = end
 	if pad := n - int64(len(data)); pad > 0 {
 		c.creditLocked(pad)
+		if !end && !call.answered { // the stream's window is granted for the bytes of messages only
+			call.recvWindow += pad
+			c.mu.out.ctl = appendWindowUpdate(c.mu.out.ctl, call.id, pad)
+		}
 	}
 	room, answered := c.roomLocked(), call.answered
 	if answered {
