@@ -24,6 +24,7 @@ const (
 type Comparer struct {
 	lookup LookupIP
 	hosts  map[string]addresses
+	once   bool // a failed lookup is neither repeated nor kept
 }
 
 // LookupIP is the type of net.Resolver.LookupNetIP.
@@ -51,6 +52,16 @@ func (p *Comparer) Find(ctx context.Context, lists [][]string, urls []string) (i
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+	// Try all lists before waiting for a host: the wait may use up the time.
+	first := &Comparer{lookup: p.lookup, hosts: p.hosts, once: true}
+	if i, err := first.findEqual(ctx, lists, urls); err == nil || ctx.Err() != nil {
+		return i, err
+	}
+	return p.findEqual(ctx, lists, urls)
+}
+
+// findEqual returns the index of the first list that is Equal to urls, or -1 and the first error.
+func (p *Comparer) findEqual(ctx context.Context, lists [][]string, urls []string) (int, error) {
 	var unknown error
 	for i, list := range lists {
 		same, err := p.Equal(ctx, list, urls)
@@ -117,7 +128,8 @@ func (p *Comparer) same(ctx context.Context, a, b string) (bool, error) {
 	return false, there.err
 }
 
-// resolve returns the addresses of a host. It retries until the context ends: names of
+// resolve returns the addresses of a host. Unless once is set, it retries until the context ends: names
+// of
 // containers often appear a moment after their start.
 func (p *Comparer) resolve(ctx context.Context, host string) addresses {
 	if ip, err := netip.ParseAddr(host); err == nil {
@@ -132,11 +144,14 @@ func (p *Comparer) resolve(ctx context.Context, host string) addresses {
 		if found.err == nil {
 			break
 		}
+		found.err = fmt.Errorf("host %s has no address: %w", host, found.err)
+		if p.once {
+			return found
+		}
 		select {
 		case <-time.After(resolveRetry):
 			continue
 		case <-ctx.Done():
-			found.err = fmt.Errorf("host %s has no address: %w", host, found.err)
 		}
 		break
 	}

@@ -64,3 +64,16 @@ func TestComparer_ResolveOnlyIfNeededAndInTime(t *testing.T) {
 	require.ErrorContains(t, err, "host gone.example has no address")
 	require.Equal(t, 1, asked)
 }
+
+func TestComparer_FindsAListBehindAnUnknownHost(t *testing.T) {
+	lookup := lookupIn(map[string]string{"a.example": "10.0.0.1"})
+	p := NewComparer(func(ctx context.Context, network, host string) ([]netip.Addr, error) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		return lookup(ctx, network, host)
+	})
+	got, err := p.Find(t.Context(), [][]string{{"http://gone.example:1"}, {"http://a.example:1"}}, []string{"http://10.0.0.1:1"})
+	require.NoError(t, err)
+	require.Equal(t, 1, got)
+}
