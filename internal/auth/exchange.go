@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -35,9 +34,8 @@ func Restore(b *store.Batch, enabled bool, revision uint64, users []*authpb.User
 		if len(r.Name) == 0 {
 			return fmt.Errorf("auth: a role without a name")
 		}
-		slices.SortFunc(r.KeyPermission, func(a, b *authpb.Permission) int {
-			return cmp.Or(slices.Compare(a.Key, b.Key), slices.Compare(a.RangeEnd, b.RangeEnd))
-		})
+		// Permissions with the same key stay in the order of their grants.
+		slices.SortStableFunc(r.KeyPermission, func(a, b *authpb.Permission) int { return slices.Compare(a.Key, b.Key) })
 		s.setRole(b, &Role{Name: string(r.Name), Permissions: r.KeyPermission})
 	}
 	for _, u := range users {
