@@ -140,7 +140,7 @@ func (c *conn) fail(err error) {
 	}
 }
 
-// isStuck reports whether the server has not answered for a while.
+// isStuck reports whether calls are pending and nothing was read for longer than stuck.
 func (c *conn) isStuck() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -161,6 +161,11 @@ func (c *conn) finish(id uint32, one *call, st *status.Status) {
 		one.message = nil
 	}
 	one.answer.Answered(&c.batch, one.message, st)
+	c.closeIfDrained()
+}
+
+// closeIfDrained closes a draining connection after its last call.
+func (c *conn) closeIfDrained() {
 	c.mu.Lock()
 	over := c.mu.draining && len(c.mu.calls) == 0
 	c.mu.Unlock()
@@ -211,6 +216,7 @@ func (c *conn) begin(id uint32, one *call) {
 	default:
 		c.remove(id)
 		c.control(binary.BigEndian.AppendUint32(appendFrame(nil, 4, http2.FrameRSTStream, 0, id), uint32(http2.ErrCodeCancel)))
+		c.closeIfDrained()
 	}
 }
 

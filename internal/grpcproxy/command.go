@@ -131,7 +131,7 @@ func (s *settings) define(cmd *cobra.Command) {
 	f.BoolVar(&s.grpcLogging, "experimental-enable-grpc-logging", false, "log each call at the level debug")
 
 	f.IntVar(&s.maxSendBytes, "max-send-bytes", defaultMaxSend, "size of the largest request")
-	f.IntVar(&s.maxRecvBytes, "max-recv-bytes", math.MaxInt32, "size of the largest answer")
+	f.IntVar(&s.maxRecvBytes, "max-recv-bytes", math.MaxInt32, "size of the largest answer; a lower value than the default makes small calls slower")
 	f.Uint32Var(&s.maxConcurrentStreams, "max-concurrent-streams", math.MaxUint32, "calls that a client may have open at once")
 	f.DurationVar(&s.keepAliveMinTime, "grpc-keepalive-min-time", 5*time.Second, "least time between two probes of a client")
 	f.DurationVar(&s.keepAliveInterval, "grpc-keepalive-interval", 2*time.Hour, "how long a client may be silent before it is probed")

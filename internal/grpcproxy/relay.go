@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -54,7 +55,8 @@ type passing struct {
 // received frames of the client's connection have been handled. keep, if set, is called with the answer. send returns
 // false if the caller must use ask instead.
 func (p *Proxy) send(c *rpc.Call, keep func(answer raw)) bool {
-	if !quick[c.Path()] || p.isLeased(c.Path(), p.originOfCall(c).metadata) {
+	limited := p.config.MaxRecvBytes < math.MaxInt32 // only the connections of ask enforce a limit
+	if limited || !quick[c.Path()] || p.isLeased(c.Path(), p.originOfCall(c).metadata) {
 		return false
 	}
 	one := &passing{p: p, call: c, keep: keep, held: int64(c.RetainedBytes())}
