@@ -136,7 +136,7 @@ func (d *msgappDecoder) entries() (*raftpb.Message, int, error) {
 	size := 17
 	var entries []*raftpb.Entry
 	for i := range count {
-		n, err := d.length(uint64(maxFrame - size))
+		n, err := d.length(uint64(max(maxFrame-size, 0)))
 		if err != nil {
 			return nil, 0, err
 		}

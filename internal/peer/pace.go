@@ -80,7 +80,7 @@ func unreachable(err error) bool {
 	return errors.As(err, &dial) && dial.Op == "dial"
 }
 
-// longestPause bounds the pause after an error.
+// longestPause returns the maximum backoff after an error.
 func (t *timing) longestPause(err error) time.Duration {
 	if unreachable(err) {
 		return t.redialMax
