@@ -96,9 +96,8 @@ var errStopped = errors.New("stopped")
 func (b *suite) pages(ctx context.Context, s *server) (figure, error) {
 	f := figure{ID: pagesMany, Name: fmt.Sprintf("pages of %d at one revision, 3,000 creates and deletes a second, median", pageKeys), Unit: "ms"}
 	stop, err := background(ctx, s, 3000, func(ctx context.Context, conn *grpc.ClientConn, _, i int) error {
-		// After the first second, every other call deletes the key with the number of the call
-		// half a second earlier.
-		if came := key(b.keys + i - 1500); i%2 == 1 && i > 3000 {
+		// After the first second, each odd call deletes the key of an even call a second earlier.
+		if came := key(b.keys + i - 3001); i%2 == 1 && i > 3000 {
 			return conn.Invoke(ctx, "/etcdserverpb.KV/DeleteRange", &etcdserverpb.DeleteRangeRequest{Key: came}, &etcdserverpb.DeleteRangeResponse{})
 		}
 		return put(ctx, conn, key(b.keys+i), value(i))
