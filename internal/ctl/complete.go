@@ -19,7 +19,7 @@ import (
 const (
 	// completionTimeout is how long a shell waits for the members.
 	completionTimeout = time.Second
-	// maxCandidates limits the keys that a shell is offered.
+	// maxCandidates limits the keys or leases that a shell is offered.
 	maxCandidates = 100
 	// completionPages limits the range requests for one completion of a key.
 	completionPages = 20
@@ -199,14 +199,16 @@ func listRoles(ctx context.Context, c *client.Client, _ string) ([]string, error
 	return r.Roles, nil
 }
 
-func listLeases(ctx context.Context, c *client.Client, _ string) ([]string, error) {
+func listLeases(ctx context.Context, c *client.Client, typed string) ([]string, error) {
 	r, err := c.Leases(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var all []string
-	for _, l := range r.Leases[:min(len(r.Leases), maxCandidates)] {
-		all = append(all, fmt.Sprintf("%016x", uint64(l.ID)))
+	for _, l := range r.Leases {
+		if id := fmt.Sprintf("%016x", uint64(l.ID)); len(all) < maxCandidates && strings.HasPrefix(id, typed) {
+			all = append(all, id)
+		}
 	}
 	return all, nil
 }
