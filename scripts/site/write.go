@@ -40,8 +40,8 @@ func (s *site) sorted() []*page {
 }
 
 // address returns where a file of the repository is on the site. The pages in docs/ are at its top.
-func (s *site) address(name string) string {
-	name, inDocs := strings.CutPrefix(name, "docs/")
+func (s *site) address(file string) string {
+	name, inDocs := strings.CutPrefix(file, "docs/")
 	switch {
 	case s.pages["docs/"+name] != nil && inDocs:
 	case name == "docs":
@@ -54,7 +54,7 @@ func (s *site) address(name string) string {
 		return "index.html"
 	case path.Ext(name) == ".md":
 		return strings.TrimSuffix(name, ".md") + ".html"
-	case s.files[strings.TrimPrefix(name, "source/")]:
+	case s.files[file]:
 		return name + ".txt"
 	}
 	return "index.html" // a folder
