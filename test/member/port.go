@@ -25,9 +25,9 @@ const (
 // block is the block of this process. It belongs to the process until its end.
 var block struct {
 	sync.Mutex
-	owner net.Listener // on the first port; nil before the first call of Address
-	first int
-	used  int // the number of ports used, including the first
+	owners []net.Listener // on the first port of each block; the garbage collector would close one without a reference
+	first  int
+	used   int // the number of ports used, including the first
 }
 
 // Address returns a free loopback address that it has not returned before, in this or any other running process.
@@ -35,7 +35,7 @@ func Address() (string, error) {
 	block.Lock()
 	defer block.Unlock()
 	for {
-		if block.owner == nil || block.used == portsOfBlock {
+		if block.owners == nil || block.used == portsOfBlock {
 			if err := nextBlock(); err != nil {
 				return "", err
 			}
@@ -53,7 +53,7 @@ func nextBlock() error {
 	for _, n := range rand.Perm(blocks) {
 		first := lowestPort + n*portsOfBlock
 		if l, err := listen(first); err == nil {
-			block.owner, block.first, block.used = l, first, 1
+			block.owners, block.first, block.used = append(block.owners, l), first, 1
 			return nil
 		}
 	}
