@@ -49,8 +49,8 @@ const (
 	piledUp = 1000
 	spread  = 750
 
-	// leastDoubt is the lower bound of the time without a call of Look after which a renewal
-	// needs a confirmation of the leadership.
+	// After a long gap between calls of Look, a renewal must confirm the leadership. leastDoubt is the
+	// shortest such gap.
 	leastDoubt = 500 * time.Millisecond
 
 	// retryRevoke is the pause after a failed revocation.

@@ -135,7 +135,8 @@ func (s *Store) Reclaim() {
 // Counter counts records that are needed, so that the store finds the files with garbage. One goroutine uses it.
 type Counter = segment.Counter
 
-// NewCounter returns a counter. After Open, all records are counted, by one or more counters; then Counted is called.
+// NewCounter returns a counter. After Open, the caller must count all records, with one or more
+// counters, and then call Counted.
 func (s *Store) NewCounter() *Counter { return s.records.NewCounter() }
 
 // Counted must be called when all records are counted.

@@ -21,7 +21,7 @@ type users struct {
 // nobody is added to the count by shut. It makes the count negative, so that enter refuses new callers.
 const nobody = math.MinInt64 / 2
 
-// enter reports whether the engine may be used until leave.
+// enter reports whether the engine may be used. If so, the caller must call leave afterwards.
 func (u *users) enter() bool {
 	if u.n.Add(1) > 0 {
 		return true

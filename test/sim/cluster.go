@@ -122,7 +122,7 @@ type Cluster struct {
 
 	history      []*operation
 	nextID       uint64
-	values       int // written values so far; each is written once
+	values       int // counter that makes each written value unique
 	stamps       int64
 	calls        int    // the number of unanswered calls
 	acknowledged int64  // the newest revision in any answer

@@ -19,7 +19,7 @@ type Host struct {
 	Listen string // host:port on which it listens for other members
 }
 
-// Network has all doors and links. Any goroutine may use it.
+// Network has all listeners and links. Any goroutine may use it.
 type Network struct {
 	doors []net.Listener
 	links [][]*link // [from][to]

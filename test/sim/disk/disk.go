@@ -27,8 +27,8 @@ const (
 	OpWrite   Op = "write"
 	OpSync    Op = "sync"     // of a file
 	OpSyncDir Op = "sync dir" // of a directory
-	OpRename  Op = "rename"   // with the new name
-	OpLink    Op = "link"     // with the new name
+	OpRename  Op = "rename"   // the reported path is the new name
+	OpLink    Op = "link"     // the reported path is the new name
 	OpRemove  Op = "remove"
 	OpMkdir   Op = "mkdir"
 )
