@@ -123,7 +123,7 @@ type place struct {
 // queue writes the lease's key for a name and returns its place. If ctx ends first, queue
 // returns at once. The key is then deleted when the write has finished.
 func queue(ctx context.Context, kv KV, t Ticket) (*place, error) {
-	if err := ctx.Err(); err != nil {
+	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
 	if t.Session == nil {

@@ -37,6 +37,10 @@ func TestWaitingCalls_AtAMemberThatStops(t *testing.T) {
 	for range calls {
 		require.EqualError(t, <-failed, status.Error(errs.Status(errs.Stopped)).Error())
 	}
+	for path, request := range calls { // calls that begin during the stop
+		err := f.conn.Invoke(t.Context(), path, request, &lockpb.LockResponse{})
+		require.EqualError(t, err, status.Error(errs.Status(errs.Stopped)).Error(), path)
+	}
 }
 
 func TestShortCalls_AtAMemberThatHasStopped(t *testing.T) {
