@@ -222,5 +222,6 @@ func TestFormat2_CopyEndsOnAFullDisk(t *testing.T) {
 	require.NoError(t, s.Flush())
 	fs.SetCapacity(fs.Used() + 6<<20)
 	ends(t, func() error { return s.CopyToFormat2("copy") })
+	fs.SetCapacity(0) // Close writes the index of a segment
 	require.NoError(t, s.Close())
 }
