@@ -68,7 +68,7 @@ func (c *Cluster) linearizable() error {
 	return fmt.Errorf("no order of %d operations was found within %v", len(ops), patience)
 }
 
-// testimony returns what is known about the effect of an operation, and whether to include it
+// testimony returns the evidence for the effect of an operation, and whether to include it
 // in the linearizability check.
 //
 // A write without a known end may have taken effect at any time after its call, or never.
