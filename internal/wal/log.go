@@ -398,7 +398,7 @@ func (l *Log) Last() Position { return l.last }
 // such entries. It keeps all entries above the Commit of the last synced HardState, and the
 // active segment. From an Installing record until the sync of the record that ends it, nothing
 // is deleted. The HardState is always in a remaining segment, because the active one begins
-// with it.
+// with it. The file of one segment is kept under a temporary name, for Prepare.
 func (l *Log) Release(index uint64) error {
 	if l.failed != nil {
 		return l.failed
@@ -408,7 +408,7 @@ func (l *Log) Release(index uint64) error {
 	}
 	index = min(index, l.durable.hard.commit)
 	for len(l.segments) > 1 && l.segments[1].prev.Index <= index {
-		if err := l.deleteOldest(); err != nil {
+		if err := l.retireOldest(); err != nil {
 			return err
 		}
 	}
@@ -466,6 +466,7 @@ func (l *Log) release() {
 	if s := l.spare.close(); s != nil {
 		s.discard(l.opts)
 	}
+	l.spare.deleteRetired(l.opts)
 	if l.active != nil {
 		_ = l.active.Close() // all data that matters was synced
 		l.active = nil

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -67,12 +66,40 @@ func (l *Log) begin(h segmentHeader) error {
 	return nil
 }
 
-// deleteOldest removes the first segment. The directory is synced after each, so that no crash can leave a gap.
+// deleteOldest removes the first segment.
 func (l *Log) deleteOldest() error {
 	id := l.segments[0].id
 	if err := l.opts.FS.Remove(l.path(id)); err != nil && !isNotExist(err) {
 		return fmt.Errorf("wal: delete segment %d: %w", id, err)
 	}
+	return l.forgetOldest()
+}
+
+// retireOldest takes the first segment out of the log. If the next Prepare can use its file, the file is
+// renamed and kept. A deletion would block the caller, and on a file system with discard also the next sync.
+func (l *Log) retireOldest() error {
+	path := l.path(l.segments[0].id)
+	if l.spare.hasRetired() || !l.opts.roomToPrepare() {
+		return l.deleteOldest()
+	}
+	if info, err := l.opts.FS.Stat(path); err != nil || info.Size() > l.opts.SegmentBytes {
+		return l.deleteOldest() // Prepare would leave old bytes after its zeros
+	}
+	retired := l.spare.newPath(l.opts)
+	if err := l.opts.FS.Rename(path, retired); err != nil {
+		return l.deleteOldest() // a new name may need space
+	}
+	// The new name must be durable before the first zero is written.
+	if err := l.forgetOldest(); err != nil {
+		return err
+	}
+	l.spare.keepRetired(retired)
+	return nil
+}
+
+// forgetOldest is called when the name of the first segment is gone. It syncs the directory, so that no crash
+// can leave a gap between segments.
+func (l *Log) forgetOldest() error {
 	l.segments = slices.Delete(l.segments, 0, 1)
 	if err := l.sync(l.dir); err != nil {
 		return l.fail(fmt.Errorf("wal: sync directory: %w", err))
@@ -88,162 +115,6 @@ func (l *Log) sync(f vfs.File) error {
 }
 
 func (l *Log) path(id uint64) string { return l.opts.FS.PathJoin(l.opts.Dir, segmentName(id)) }
-
-// Prepare preallocates the next segment: a file of SegmentBytes zeros, synced, under a temporary
-// name. It takes as long as writing that many bytes, and may run on another goroutine at the same
-// time as any other call. It does nothing if a segment is ready or being made.
-//
-// After an error, such as a full disk, the log works without a prepared segment, and Prepare
-// may be called again. ErrLittleSpace means that Prepare did not try.
-func (l *Log) Prepare() error {
-	if !l.opts.roomToPrepare() {
-		return ErrLittleSpace
-	}
-	seq, ok := l.spare.start()
-	if !ok {
-		return nil
-	}
-	s, err := makeSpare(l.opts, seq)
-	if err == nil {
-		err = s.fill(l.opts)
-	}
-	if keep := l.spare.done(s, err == nil); !keep && s != nil {
-		s.discard(l.opts)
-	}
-	if err != nil {
-		return fmt.Errorf("wal: prepare a segment: %w", err)
-	}
-	return nil
-}
-
-// roomToPrepare reports whether KeepFree bytes remain after one more segment. If the file
-// system does not report its free space, there is assumed to be room.
-func (o *Options) roomToPrepare() bool {
-	if o.KeepFree == 0 {
-		return true
-	}
-	usage, err := o.FS.GetDiskUsage(o.Dir)
-	return err != nil || usage.TotalBytes == 0 || usage.AvailBytes >= uint64(o.KeepFree+o.SegmentBytes)
-}
-
-// NeedsPrepare reports whether the active segment is at least half full and no next one is ready or being made.
-func (l *Log) NeedsPrepare() bool { return l.spare.needed() }
-
-// spare passes the file of the next segment from Prepare to the log. It is the only data that
-// two goroutines share.
-type spare struct {
-	mu struct {
-		sync.Mutex
-		made   uint64 // files made so far: each has a name of its own
-		wanted bool
-		making bool
-		closed bool
-		ready  *spareFile
-	}
-}
-
-func (p *spare) want() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.wanted = true
-}
-
-func (p *spare) needed() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.mu.wanted && !p.mu.making && !p.mu.closed && p.mu.ready == nil
-}
-
-// start reserves the right to make a spare. ok is false if there is nothing to do.
-func (p *spare) start() (seq uint64, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.making || p.mu.closed || p.mu.ready != nil {
-		return 0, false
-	}
-	p.mu.making = true
-	p.mu.made++
-	return p.mu.made, true
-}
-
-// done ends the work that start began, and reports whether s was kept.
-func (p *spare) done(s *spareFile, ok bool) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.making = false
-	if !ok || p.mu.closed {
-		return false
-	}
-	p.mu.ready = s
-	return true
-}
-
-// take returns the prepared file, or a new empty one. Filling 64 MiB here would block the log
-// for longer than extending the file later.
-func (p *spare) take(o Options) (*spareFile, error) {
-	p.mu.Lock()
-	p.mu.wanted = false
-	s := p.mu.ready
-	p.mu.ready = nil
-	p.mu.made++
-	seq := p.mu.made
-	p.mu.Unlock()
-	if s != nil {
-		return s, nil
-	}
-	return makeSpare(o, seq)
-}
-
-// close refuses further spares and returns the one that is ready, if any.
-func (p *spare) close() *spareFile {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.closed = true
-	s := p.mu.ready
-	p.mu.ready = nil
-	return s
-}
-
-// spareFile is a file that will become a segment.
-type spareFile struct {
-	path   string
-	file   vfs.File
-	filled int64 // it holds zeros up to here
-}
-
-func makeSpare(o Options, seq uint64) (*spareFile, error) {
-	path := o.FS.PathJoin(o.Dir, fmt.Sprintf("spare-%d%s", seq, tempSuffix))
-	file, err := o.FS.OpenReadWrite(path, writeCategory)
-	if err != nil {
-		return nil, err
-	}
-	return &spareFile{path: path, file: file}, nil
-}
-
-// fill writes the zeros and syncs them, so that later syncs of data do not change metadata. It
-// syncs after each fillStep, because a sync of the active segment has to wait for all writes that
-// are queued on the disk.
-func (s *spareFile) fill(o Options) error {
-	for s.filled < o.SegmentBytes {
-		end := min(s.filled+fillStep, o.SegmentBytes)
-		if err := writeZeros(s.file, s.filled, end); err != nil {
-			return err
-		}
-		if !o.NoSync {
-			if err := s.file.Sync(); err != nil {
-				return err
-			}
-		}
-		s.filled = end
-	}
-	return nil
-}
-
-// discard closes and removes the file. If the removal fails, the next Open removes it.
-func (s *spareFile) discard(o Options) {
-	_ = s.file.Close()
-	_ = o.FS.Remove(s.path)
-}
 
 func writeZeros(f vfs.File, from, to int64) error {
 	for from < to {
