@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -71,6 +72,8 @@ type inbox struct {
 		err       error    // why nothing more is accepted
 	}
 	wake chan struct{} // of capacity 1: the inbox has something new
+	// unannounced is set when a proposal, a read or a message is queued, and cleared by announce.
+	unannounced atomic.Bool
 }
 
 // finished is an apply task and its result.
@@ -89,6 +92,13 @@ func (b *inbox) kick() {
 	}
 }
 
+// announce wakes the loop if a proposal, a read or a message was queued since the last call.
+func (b *inbox) announce() {
+	if b.unannounced.Load() && b.unannounced.Swap(false) {
+		b.kick()
+	}
+}
+
 // propose queues p with a timeout of patience ticks.
 func (b *inbox) propose(p proposal, patience int64) error {
 	b.mu.Lock()
@@ -102,6 +112,7 @@ func (b *inbox) propose(p proposal, patience int64) error {
 	p.deadline = b.mu.now + patience
 	b.mu.proposals = append(b.mu.proposals, p)
 	b.mu.bytes += len(p.data)
+	b.unannounced.Store(true)
 	return nil
 }
 
@@ -115,6 +126,7 @@ func (b *inbox) read(c Caller) error {
 		return errs.TooManyRequests
 	}
 	b.mu.reads = append(b.mu.reads, c)
+	b.unannounced.Store(true)
 	return nil
 }
 
@@ -131,6 +143,7 @@ func (b *inbox) receive(m *raftpb.Message) error {
 	}
 	b.mu.messages = append(b.mu.messages, m)
 	b.mu.size += size
+	b.unannounced.Store(true)
 	return nil
 }
 

@@ -31,3 +31,22 @@ func TestProposal_LargestRequestReachesAFollower(t *testing.T) {
 	require.NoError(t, follower.receive(m))
 	require.ErrorIs(t, follower.receive(m), errInboxFull, "the inbox is still limited")
 }
+
+// A connection calls Kick after each burst of calls, also if it has answered all of them itself.
+func TestKick_WakesTheLoopOnlyForNewInput(t *testing.T) {
+	for name, queue := range map[string]func(*Core) error{
+		"proposal": func(r *Core) error { return r.Propose(1, []byte("x"), nil) },
+		"read":     func(r *Core) error { return r.Read(nil) },
+		"message":  func(r *Core) error { return r.Receive(&raftpb.Message{}) },
+	} {
+		r := &Core{inbox: newInbox()}
+		r.Kick()
+		require.Empty(t, r.inbox.wake, name)
+		require.NoError(t, queue(r), name)
+		r.Kick()
+		require.Len(t, r.inbox.wake, 1, name)
+		<-r.inbox.wake
+		r.Kick()
+		require.Empty(t, r.inbox.wake, name)
+	}
+}

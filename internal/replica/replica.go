@@ -89,7 +89,7 @@ func (r *Replica) Deliver(m *raftpb.Message) error {
 	failed := r.turning.failed != nil
 	r.turning.Unlock()
 	if more || failed {
-		r.core.Kick() // the loop goes on, or ends
+		r.core.inbox.kick() // the loop goes on, or ends
 	}
 	return nil
 }
@@ -185,7 +185,7 @@ func (r *Replica) loop() error {
 			return err
 		}
 		if more {
-			r.core.Kick()
+			r.core.inbox.kick()
 		}
 		select {
 		case <-r.core.inbox.wake:

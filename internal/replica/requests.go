@@ -65,8 +65,9 @@ const anybody = math.MaxUint64
 // unless the others may still need it.
 func (r *Core) ReportRemoved(by uint64) { r.inbox.reportRemoved(by) }
 
-// Kick wakes the loop to process the inbox.
-func (r *Core) Kick() { r.inbox.kick() }
+// Kick wakes the loop if Propose, Read or Receive has queued something since the last Kick. Otherwise
+// it costs one atomic load, so a connection can call it after reads that it has answered itself.
+func (r *Core) Kick() { r.inbox.announce() }
 
 // Tick advances the logical clock by one.
 func (r *Core) Tick() { r.inbox.tick() }
