@@ -2,10 +2,12 @@ package server
 
 import (
 	"fmt"
+	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/etcdserverpb"
 )
@@ -30,5 +32,36 @@ func TestRangeStream_PartsStaySmallWhenValuesGrow(t *testing.T) {
 		require.NoError(t, s.RecvMsg(part))
 		require.Less(t, part.SizeVT(), 3*limit)
 		keys += len(part.RangeResponse.Kvs)
+	}
+}
+
+// A sort target without an order sorts ascending, over all parts. A limit selects by key first.
+func TestRangeStream_SortsByATargetLikeRange(t *testing.T) {
+	t.Parallel()
+	const keys = 37 // several parts
+	conn := dial(t, start(t, testConfig(t)))
+	for i := range keys + 5 { // each target has an order of its own
+		require.NoError(t, put(t, conn, fmt.Sprintf("k%02d", i*10%keys), 1+i*7%keys))
+	}
+	for target, name := range etcdserverpb.RangeRequest_SortTarget_name {
+		for _, limit := range []int64{0, 25} {
+			r := &etcdserverpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: etcdserverpb.RangeRequest_SortTarget(target), Limit: limit}
+			want, err := call[etcdserverpb.RangeResponse](t, conn, "KV/Range", r)
+			require.NoError(t, err)
+			s, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, "/etcdserverpb.KV/RangeStream")
+			require.NoError(t, err)
+			require.NoError(t, s.SendMsg(r))
+			require.NoError(t, s.CloseSend())
+			got := &etcdserverpb.RangeResponse{}
+			for {
+				part := &etcdserverpb.RangeStreamResponse{}
+				if err = s.RecvMsg(part); err != nil {
+					break
+				}
+				proto.Merge(got, part.RangeResponse)
+			}
+			require.ErrorIs(t, err, io.EOF)
+			require.True(t, proto.Equal(want, got), "%s, limit %d:\n%v\n%v", name, limit, want, got)
+		}
 	}
 }
