@@ -36,7 +36,7 @@ func (m *Member) prepare() (*raft.Node, error) {
 	var err error
 	m.users.Tokens, err = token.New(token.Options{
 		Config: c.AuthToken, TTL: c.AuthTokenTTL, ClusterID: d.Identity.ClusterID,
-		Now: c.now, Logger: m.logger.Named("token"),
+		Now: m.now, Logger: m.logger.Named("token"),
 	})
 	if err != nil {
 		return nil, err
@@ -97,8 +97,8 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 
 // send returns the function that sends messages to other members.
 func (m *Member) send() func([]*raftpb.Message) {
-	if m.config.sending != nil {
-		return m.config.sending(m.peers.transport.Send)
+	if m.sending != nil {
+		return m.sending(m.peers.transport.Send)
 	}
 	return m.peers.transport.Send
 }
@@ -109,10 +109,10 @@ func (m *Member) newService(answers *service.Answers, began time.Time) *service.
 		Users:           m.users,
 		Passwords:       m.passwords,
 		ClientCertAuth:  c.ClientCertAuth,
-		Admitted:        c.admitted,
+		Admitted:        m.admitted,
 		SlowReads:       m.slowReads(),
 		Audit:           m.audit,
-		Now:             c.now,
+		Now:             m.now,
 		Machine:         m.state,
 		Replica:         m.replica,
 		Answers:         answers,
@@ -130,7 +130,7 @@ func (m *Member) newService(answers *service.Answers, began time.Time) *service.
 		Watch: service.WatchConfig{
 			ProgressInterval: c.WatchProgressInterval,
 			ElectionTimeout:  c.ElectionTimeout,
-			Budget:           c.watchBudget,
+			Budget:           m.watchBudget,
 			Fragment:         int(c.MaxRequestBytes) + messageSlack,
 		},
 		Version:        version.Server,

@@ -105,8 +105,9 @@ func TestToken_StaysExpiredAfterACrash(t *testing.T) {
 	c := authConfig(t)
 	c.AuthTokenTTL = time.Minute
 	var later atomic.Int64
-	c.now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
-	m := start(t, c)
+	env := defaultEnvironment()
+	env.now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
+	m := startWith(t, c, env)
 	anon := somebody{t, dial(t, m), ""}
 	root := anon.enable()
 	require.NoError(t, root.put("k", "v"))
@@ -115,10 +116,10 @@ func TestToken_StaysExpiredAfterACrash(t *testing.T) {
 
 	// These are the files as a power cut leaves them.
 	crashed := authConfig(t)
-	crashed.AuthTokenTTL, crashed.now = c.AuthTokenTTL, c.now
+	crashed.AuthTokenTTL = c.AuthTokenTTL
 	require.NoError(t, os.CopyFS(crashed.DataDir, os.DirFS(c.DataDir)))
 	require.NoError(t, m.Close())
-	again := start(t, crashed)
+	again := startWith(t, crashed, env)
 	defer again.Close()
 	root.conn = dial(t, again)
 	require.EqualError(t, root.put("k", "w"), invalidToken, "the token expired an hour ago")

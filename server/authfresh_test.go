@@ -21,12 +21,14 @@ func TestLaggingMember_AdmitsFreshUsersAndAdministrators(t *testing.T) {
 	c := &cut{}
 	configs := steadyClusterOf(t, 3)
 	for _, one := range configs {
-		one.BcryptCost, one.sending = 4, c.around
+		one.BcryptCost = 4
 		one.ClientCertFile, one.ClientKeyFile = ca.Issue("member")
 		one.ClientTrustedCAFile, one.ClientCertAuth = ca.File(), true
 		one.ListenClientURLs = mustURLs("https://127.0.0.1:0")
 	}
-	members := startAll(t, configs)
+	env := defaultEnvironment()
+	env.sending = c.around
+	members := startAllWith(t, configs, environments(len(configs), env))
 	leader := leaderOf(t, members)
 	follower := members[(leader+1)%3]
 	as := func(m *Member, name string) somebody {

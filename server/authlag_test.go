@@ -70,13 +70,13 @@ func TestLaggingMember_WaitsForANewToken(t *testing.T) {
 func TestPut_IsNotRepeatedAfterItsDeadline(t *testing.T) {
 	t.Parallel() // the test mostly waits
 	configs := steadyClusterOf(t, 3)
-	pipes := make([]*pipe, len(configs))
+	pipes, envs := make([]*pipe, len(configs)), environments(len(configs), defaultEnvironment())
 	for i, c := range configs {
 		c.BcryptCost = 4
 		pipes[i] = &pipe{some: make(chan struct{}, 1)}
-		c.sending = pipes[i].around
+		envs[i].sending = pipes[i].around
 	}
-	members := startAll(t, configs)
+	members := startAllWith(t, configs, envs)
 	leader := leaderOf(t, members)
 	at, other := (leader+1)%3, (leader+2)%3
 	there := somebody{t, dial(t, members[other]), ""}

@@ -88,7 +88,8 @@ func TestPut_OvertakenByChangesOfUsersTooOften(t *testing.T) {
 	var root somebody
 	var on, busy atomic.Bool
 	changes := 0
-	c.admitted = func() {
+	env := defaultEnvironment()
+	env.admitted = func() {
 		if !on.Load() || !busy.CompareAndSwap(false, true) {
 			return
 		}
@@ -97,7 +98,7 @@ func TestPut_OvertakenByChangesOfUsersTooOften(t *testing.T) {
 		root.addRole(fmt.Sprint("r", changes))
 		changes++
 	}
-	m := start(t, c)
+	m := startWith(t, c, env)
 	root = somebody{t, dial(t, m), ""}.enable()
 	writer := root
 	writer.conn = dial(t, m)

@@ -136,14 +136,14 @@ func race(t *testing.T, place, point string) {
 		configs = steadyClusterOf(t, 3)
 	}
 	stop := newTrap()
-	pipes := make([]*pipe, len(configs))
+	pipes, envs := make([]*pipe, len(configs)), environments(len(configs), defaultEnvironment())
 	for i, c := range configs {
 		c.BcryptCost = 4
-		c.admitted = stop.pass
+		envs[i].admitted = stop.pass
 		pipes[i] = &pipe{some: make(chan struct{}, 1)}
-		c.sending = pipes[i].around
+		envs[i].sending = pipes[i].around
 	}
-	members := startAll(t, configs)
+	members := startAllWith(t, configs, envs)
 	at, other := 0, 0
 	if place != "one member" {
 		leader := leaderOf(t, members)

@@ -66,13 +66,24 @@ func freeAddresses(t *testing.T, n int) (all []string) {
 // startAll starts members concurrently, because Start returns only when they have a leader.
 func startAll(t *testing.T, configs []*Config) []*Member {
 	t.Helper()
+	return startAllWith(t, configs, environments(len(configs), defaultEnvironment()))
+}
+
+// environments returns n copies of env.
+func environments(n int, env environment) []environment {
+	return slices.Repeat([]environment{env}, n)
+}
+
+// startAllWith is like startAll, with an environment for each member.
+func startAllWith(t *testing.T, configs []*Config, envs []environment) []*Member {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	members, failed := make([]*Member, len(configs)), make(chan error, len(configs))
 	for i, c := range configs {
 		go func() {
 			var err error
-			members[i], err = Start(ctx, c, zap.NewNop())
+			members[i], err = startIn(ctx, envs[i], c, zap.NewNop())
 			failed <- err
 		}()
 	}

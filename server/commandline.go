@@ -110,7 +110,7 @@ func (l *commandLine) unheeded(env map[string]string) []string {
 		if l.config.isGiven(s.id()) {
 			names = append(names, "--"+s.name)
 		}
-		if v := environment(s.name); env[v] != "" {
+		if v := variableOf(s.name); env[v] != "" {
 			names = append(names, v)
 		}
 	}

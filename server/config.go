@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"etcd.alt/internal/auth/password"
 	"etcd.alt/internal/auth/token"
 	"etcd.alt/internal/cert"
@@ -130,14 +128,6 @@ type Config struct {
 	Listen func(u url.URL) (net.Listener, error)
 
 	WatchProgressInterval time.Duration // 0 means ten minutes
-	watchBudget           int           // bytes that may wait in a watch stream; tests lower it
-
-	// Hooks for tests: after the access check of a request, for messages to other members, and
-	// for the time.
-	admitted func()
-	sending  func(send func([]*raftpb.Message)) func([]*raftpb.Message)
-	now      func() time.Time
-	resolver *net.Resolver // of SRV records; nil: the system's
 
 	gates gates             // from --feature-gates
 	given map[string]origin // the settings that were given, by id

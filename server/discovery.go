@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"net"
 	"strings"
 	"time"
 
@@ -123,7 +122,7 @@ func (m *Member) firstMembers(ctx context.Context) (all []member.Member, self me
 func (m *Member) membersBySRV(ctx context.Context) (all []member.Member, self member.Member, err error) {
 	c := m.config
 	found, own, err := discovery.FromSRV(ctx, discovery.SRVOptions{
-		Domain: c.Discovery.SRV, Service: c.Discovery.SRVName, Resolver: c.dns(),
+		Domain: c.Discovery.SRV, Service: c.Discovery.SRVName, Resolver: m.resolver,
 		WithinDomain: c.PeerTrustedCAFile == "" && !c.makesPeerPair(),
 	}, c.InitialAdvertisePeerURLs)
 	if err != nil {
@@ -158,14 +157,6 @@ func (m *Member) membersByToken(ctx context.Context) (all []member.Member, self 
 	m.logger.Info("all members have registered at the discovery service", zap.String("initial-cluster", initial))
 	cluster := peerurl.Cluster{Name: c.Name, Advertised: c.InitialAdvertisePeerURLs, Initial: initial, Token: token, Source: "--discovery-token " + token}
 	return cluster.Members(ctx)
-}
-
-// dns returns the resolver for SRV records.
-func (c *Config) dns() *net.Resolver {
-	if c.resolver != nil {
-		return c.resolver
-	}
-	return net.DefaultResolver
 }
 
 // discoveryService returns the options for the discovery service.

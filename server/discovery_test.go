@@ -35,9 +35,9 @@ func undiscovered(t *testing.T, n int) []*Config {
 
 // requireOneCluster starts members, and checks that they have formed one cluster and have
 // their own names in it.
-func requireOneCluster(t *testing.T, configs []*Config) {
+func requireOneCluster(t *testing.T, configs []*Config, env environment) {
 	t.Helper()
-	members := startAll(t, configs)
+	members := startAllWith(t, configs, environments(len(configs), env))
 	list, err := call[etcdserverpb.MemberListResponse](t, dial(t, members[0]), "Cluster/MemberList", &etcdserverpb.MemberListRequest{Linearizable: true})
 	require.NoError(t, err)
 	got, want := map[string]string{}, map[string]string{}
@@ -69,17 +69,18 @@ func TestDiscovery_ThreeMembersBySRV(t *testing.T) {
 		c.InitialAdvertisePeerURLs = mustURLs("http://localhost:" + c.ListenPeerURLs[0].Port())
 		c.Discovery.SRV, c.Discovery.SRVName = "example.test", "blue"
 	}
-	resolver := srvRecords(t, "_etcd-server-blue._tcp.example.test", configs)
+	env := defaultEnvironment()
+	env.resolver = srvRecords(t, "_etcd-server-blue._tcp.example.test", configs)
 	for _, c := range configs {
-		c.resolver = resolver
 		require.NoError(t, c.Validate())
 	}
-	requireOneCluster(t, configs)
+	requireOneCluster(t, configs, env)
 }
 
 func TestDiscovery_SRVMistakes(t *testing.T) {
 	t.Parallel()
-	resolver := srvtest.Resolver(t, map[string][]net.SRV{
+	env := defaultEnvironment()
+	env.resolver = srvtest.Resolver(t, map[string][]net.SRV{
 		"_etcd-server._tcp.example.test":    {{Target: "a.example.test", Port: 2380}, {Target: "b.example.test", Port: 2381}},
 		"_etcd-server-ssl._tcp.forged.test": {{Target: "a.example.test", Port: 2380}},
 	})
@@ -90,18 +91,18 @@ func TestDiscovery_SRVMistakes(t *testing.T) {
 		{"forged.test", "https://127.0.0.1:2380", "the SRV record of https://a.example.test:2380 is refused, since the host is outside the domain; --peer-trusted-ca-file allows such hosts"},
 	} {
 		c := testConfig(t)
-		c.Discovery.SRV, c.resolver = tc.domain, resolver
+		c.Discovery.SRV = tc.domain
 		c.InitialAdvertisePeerURLs = mustURLs(tc.own)
-		requireNoStart(t, c, tc.want)
+		requireNoStart(t, c, env, tc.want)
 	}
 }
 
 // requireNoStart checks that a member fails, and leaves no data behind that would let a
 // later start skip the discovery.
-func requireNoStart(t *testing.T, c *Config, want string) {
+func requireNoStart(t *testing.T, c *Config, env environment, want string) {
 	t.Helper()
 	for range 2 {
-		m, err := Start(t.Context(), c, zap.NewNop())
+		m, err := startIn(t.Context(), env, c, zap.NewNop())
 		if err == nil {
 			m.Close()
 		}
@@ -162,8 +163,8 @@ func requireDiscoveryByToken(t *testing.T, service func(*testing.T) (string, *cl
 		one.discoverAt(endpoint, "a token")
 		require.NoError(t, one.Validate())
 	}
-	requireOneCluster(t, configs[:3])
-	requireNoStart(t, configs[3], "the cluster of --discovery-token a token is full: it has 3 members, infra")
+	requireOneCluster(t, configs[:3], defaultEnvironment())
+	requireNoStart(t, configs[3], defaultEnvironment(), "the cluster of --discovery-token a token is full: it has 3 members, infra")
 
 	res, err := c.Get(t.Context(), "/_etcd/registry/a token/members/", client.WithPrefix())
 	require.NoError(t, err)
@@ -196,7 +197,7 @@ func TestDiscovery_TokenMistakes(t *testing.T) {
 		c := testConfig(t)
 		c.InitialClusterState = tc.state
 		c.discoverAt(endpoint, tc.token)
-		requireNoStart(t, c, tc.want)
+		requireNoStart(t, c, defaultEnvironment(), tc.want)
 	}
 }
 

@@ -31,7 +31,7 @@ func TestForeignSettings_DefaultsAreSilent(t *testing.T) {
 		if !given {
 			continue
 		}
-		_, warnings, err = Parse(nil, []string{environment(name) + "=" + value}, nil)
+		_, warnings, err = Parse(nil, []string{variableOf(name) + "=" + value}, nil)
 		require.NoError(t, err, flag)
 		require.Empty(t, warnings, flag)
 	}
@@ -71,8 +71,8 @@ func TestForeignSettings_UpstreamAlsoRefuses(t *testing.T) {
 	for _, name := range []string{"discovery", "discovery-proxy", "experimental-initial-corrupt-check", "enable-v2", "proxy"} {
 		_, _, err := Parse([]string{"--" + name + "=x"}, nil, nil)
 		require.ErrorContains(t, err, "flag provided but not defined: -"+name)
-		_, warnings, err := Parse(nil, []string{environment(name) + "=x"}, nil)
+		_, warnings, err := Parse(nil, []string{variableOf(name) + "=x"}, nil)
 		require.NoError(t, err)
-		require.Equal(t, []string{"unrecognized environment variable " + environment(name)}, warnings)
+		require.Equal(t, []string{"unrecognized environment variable " + variableOf(name)}, warnings)
 	}
 }

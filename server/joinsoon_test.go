@@ -21,7 +21,8 @@ func TestMember_ProposesWhenItIsConnectedWithTheLeader(t *testing.T) {
 	c.InitialCluster = first.InitialCluster + ",new=" + c.ListenPeerURLs[0].String()
 	c.ElectionTimeout = 40 * time.Second // so that it waits long enough for the connection
 	var proposed atomic.Pointer[time.Time]
-	c.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
+	env := defaultEnvironment()
+	env.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
 		return func(messages []*raftpb.Message) {
 			for _, m := range messages {
 				if now := time.Now(); m.GetType() == raftpb.MsgProp {
@@ -33,7 +34,7 @@ func TestMember_ProposesWhenItIsConnectedWithTheLeader(t *testing.T) {
 	}
 	_, err := call[etcdserverpb.MemberAddResponse](t, dial(t, leader), "Cluster/MemberAdd", &etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(c.ListenPeerURLs), IsLearner: true})
 	require.NoError(t, err)
-	joined := startAll(t, []*Config{c})[0]
+	joined := startWith(t, c, env)
 	connected := joined.peers.transport.ActiveSince(leader.state.Data.Identity.MemberID)
 	require.False(t, connected.IsZero())
 	require.False(t, proposed.Load().Before(connected), "%v before", connected.Sub(*proposed.Load()))

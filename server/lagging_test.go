@@ -70,10 +70,12 @@ func lagging(t *testing.T) (members []*Member, leader, follower int, c *cut) {
 	c = &cut{}
 	configs := steadyClusterOf(t, 3)
 	for _, one := range configs {
-		one.BcryptCost, one.sending = 4, c.around
+		one.BcryptCost = 4
 		one.StrictReconfigCheck = false // it would refuse changes soon after the start
 	}
-	members = startAll(t, configs)
+	env := defaultEnvironment()
+	env.sending = c.around
+	members = startAllWith(t, configs, environments(len(configs), env))
 	leader = leaderOf(t, members)
 	return members, leader, (leader + 1) % 3, c
 }

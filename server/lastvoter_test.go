@@ -72,9 +72,10 @@ func removeBoth(t *testing.T, dir string) {
 	holding := false
 	var held []func()
 	configs := steadyClusterOf(t, 2)
+	envs := environments(len(configs), defaultEnvironment())
 	for i, c := range configs {
 		c.DataDir = filepath.Join(dir, fmt.Sprint(i))
-		c.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
+		envs[i].sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
 			return func(ms []*raftpb.Message) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -93,7 +94,7 @@ func removeBoth(t *testing.T, dir string) {
 			}
 		}
 	}
-	members := startAll(t, configs)
+	members := startAllWith(t, configs, envs)
 	leader := leaderOf(t, members)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "leader"), []byte(configs[leader].DataDir), 0o600))
 	self, other := members[leader].state.Data.Identity.MemberID, members[1-leader].state.Data.Identity.MemberID

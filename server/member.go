@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"etcd.alt/api/errs"
@@ -46,9 +45,10 @@ const messageSlack = 512 << 10
 
 // Member is a running member. Start creates it, and Close stops it.
 type Member struct {
+	environment
+
 	config    *Config
 	logger    *zap.Logger
-	fs        vfs.FS // the file system; tests use one that blocks or is full
 	space     *space.Watch
 	leases    *lessor.Clock
 	users     *access.Users
@@ -80,6 +80,11 @@ type Member struct {
 // Start starts a member and returns when clients are served. If it fails, it closes
 // everything that it has opened.
 func Start(ctx context.Context, c *Config, logger *zap.Logger) (*Member, error) {
+	return startIn(ctx, defaultEnvironment(), c, logger)
+}
+
+// startIn is like Start, in the given environment.
+func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger) (*Member, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
@@ -88,12 +93,7 @@ func Start(ctx context.Context, c *Config, logger *zap.Logger) (*Member, error) 
 			return nil, err
 		}
 	}
-	return startOn(ctx, c, logger, vfs.Default)
-}
-
-// startOn is Start with valid settings, and with the data on fs.
-func startOn(ctx context.Context, c *Config, logger *zap.Logger, fs vfs.FS) (*Member, error) {
-	m := &Member{config: c, logger: logger, fs: fs, counts: metrics.New(version.Server), stopTicks: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 1)}
+	m := &Member{environment: env, config: c, logger: logger, counts: metrics.New(version.Server), stopTicks: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 1)}
 	ctx, m.abandon = context.WithCancelCause(ctx)
 	defer m.abandon(nil)
 	if err := m.start(ctx); err != nil {

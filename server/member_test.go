@@ -34,9 +34,15 @@ func testConfig(t *testing.T) *Config {
 
 func start(t *testing.T, c *Config) *Member {
 	t.Helper()
+	return startWith(t, c, defaultEnvironment())
+}
+
+// startWith is like start, in the given environment.
+func startWith(t *testing.T, c *Config, env environment) *Member {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	m, err := Start(ctx, c, zap.NewNop())
+	m, err := startIn(ctx, env, c, zap.NewNop())
 	require.NoError(t, err)
 	t.Cleanup(func() { m.Close() }) // a second time, if the test closes it
 	return m

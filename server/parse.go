@@ -132,7 +132,7 @@ func (in *intake) readEnvironment(env map[string]string) {
 		if s.name == "" {
 			continue
 		}
-		name := environment(s.name)
+		name := variableOf(s.name)
 		known[name] = true
 		switch value := env[name]; {
 		case value == "":

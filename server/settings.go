@@ -47,8 +47,8 @@ func (s *setting) id() string { return cmp.Or(s.name, s.fileKey) }
 // absent is the key of a setting that configuration files do not have.
 const absent = "-"
 
-// environment returns the variable of a flag.
-func environment(name string) string {
+// variableOf returns the environment variable of a flag.
+func variableOf(name string) string {
 	return "ETCD_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 }
 

@@ -72,7 +72,7 @@ func TestSlowDisk_DelaysNoOtherCalls(t *testing.T) {
 	require.NoError(t, m.Close())
 
 	fs := &gateFS{FS: vfs.Default, waited: make(chan struct{}, 1)}
-	m, err := startOn(t.Context(), c, zap.NewNop(), fs)
+	m, err := startIn(t.Context(), onDisk(fs), c, zap.NewNop())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, m.Close()) }()
 	conn = dial(t, m)

@@ -34,7 +34,7 @@ func TestDiskSpace_LowRefusesPuts(t *testing.T) {
 	t.Parallel()
 	disk := &shortDisk{FS: vfs.Default}
 	disk.free.Store(50 << 30)
-	m, err := startOn(t.Context(), testConfig(t), zap.NewNop(), disk)
+	m, err := startIn(t.Context(), onDisk(disk), testConfig(t), zap.NewNop())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, m.Close()) }()
 	conn := dial(t, m)
@@ -87,7 +87,7 @@ func TestDiskSpace_NoneAtTheStart(t *testing.T) {
 	m := start(t, c)
 	require.NoError(t, put(t, dial(t, m), "a", 1))
 	require.NoError(t, m.Close())
-	m, err := startOn(t.Context(), c, zap.NewNop(), &shortDisk{FS: vfs.Default})
+	m, err := startIn(t.Context(), onDisk(&shortDisk{FS: vfs.Default}), c, zap.NewNop())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, m.Close()) }()
 	conn := dial(t, m)
@@ -103,7 +103,7 @@ type unmeasured struct{ vfs.FS }
 func (unmeasured) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{}, nil }
 
 func TestDiskSpace_UnknownSizeAllowsWrites(t *testing.T) {
-	m, err := startOn(t.Context(), testConfig(t), zap.NewNop(), unmeasured{vfs.Default})
+	m, err := startIn(t.Context(), onDisk(unmeasured{vfs.Default}), testConfig(t), zap.NewNop())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, m.Close()) }()
 	require.NoError(t, put(t, dial(t, m), "a", 1))

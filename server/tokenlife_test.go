@@ -30,6 +30,7 @@ type island struct {
 	t       *testing.T
 	members []*Member
 	configs []*Config
+	env     environment  // of all members
 	later   atomic.Int64 // nanoseconds
 	cut     atomic.Uint64
 	keys    string // the directory of the keys of JWTs
@@ -53,7 +54,7 @@ func (c *island) writeKeys() {
 
 // newIsland starts n members with tokens of the given kind.
 func newIsland(t *testing.T, kind string, n int) *island {
-	c := &island{t: t, keys: t.TempDir()}
+	c := &island{t: t, env: defaultEnvironment(), keys: t.TempDir()}
 	c.writeKeys()
 	spec := kind
 	if kind == "jwt" {
@@ -67,17 +68,17 @@ func newIsland(t *testing.T, kind string, n int) *island {
 	}
 	for _, one := range c.configs {
 		one.BcryptCost, one.AuthToken = 4, config
-		one.now = func() time.Time { return time.Now().Add(time.Duration(c.later.Load())) }
-		one.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
-			return func(all []*raftpb.Message) {
-				if cut := c.cut.Load(); cut != 0 {
-					all = slices.DeleteFunc(slices.Clone(all), func(m *raftpb.Message) bool { return m.GetTo() == cut || m.GetFrom() == cut })
-				}
-				send(all)
+	}
+	c.env.now = func() time.Time { return time.Now().Add(time.Duration(c.later.Load())) }
+	c.env.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
+		return func(all []*raftpb.Message) {
+			if cut := c.cut.Load(); cut != 0 {
+				all = slices.DeleteFunc(slices.Clone(all), func(m *raftpb.Message) bool { return m.GetTo() == cut || m.GetFrom() == cut })
 			}
+			send(all)
 		}
 	}
-	c.members = startAll(t, c.configs)
+	c.members = startAllWith(t, c.configs, environments(n, c.env))
 	return c
 }
 
@@ -203,7 +204,7 @@ func endsOfTokens(c *island, kind string) {
 	}
 	// A member loses its simple tokens when it stops.
 	require.NoError(t, c.members[at].Close())
-	c.members[at] = start(t, c.configs[at])
+	c.members[at] = startWith(t, c.configs[at], c.env)
 	t.Cleanup(func() { c.members[at].Close() })
 	alice.conn = dial(t, c.members[at])
 	require.EqualError(t, reads(alice), invalidToken)

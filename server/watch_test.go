@@ -350,9 +350,9 @@ func dialNarrow(t *testing.T, m *Member) *grpc.ClientConn {
 // streams of other clients, or other streams of its own connection.
 func TestWatch_UnreadOnesDelayNoOthers(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t)
-	c.watchBudget = 1 << 10
-	m := start(t, c)
+	env := defaultEnvironment()
+	env.watchBudget = 1 << 10
+	m := startWith(t, testConfig(t), env)
 	defer m.Close()
 	conn, others := dialNarrow(t, m), dial(t, m)
 	stalled, sibling, other := openWatch(t, conn), openWatch(t, conn), openWatch(t, others)
@@ -397,9 +397,9 @@ func (w *watcherStream) follow(revision int64) {
 // cancelled, and does not skip them.
 func TestWatch_LaggingOneIsCancelledByACompaction(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t)
-	c.watchBudget = 1 << 10
-	m := start(t, c)
+	env := defaultEnvironment()
+	env.watchBudget = 1 << 10
+	m := startWith(t, testConfig(t), env)
 	defer m.Close()
 	conn, others := dialNarrow(t, m), dial(t, m)
 	w := openWatch(t, conn)

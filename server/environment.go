@@ -1,0 +1,30 @@
+package server
+
+import (
+	"net"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// environment has the dependencies of a member that no setting changes. Start uses
+// defaultEnvironment. Tests replace single fields of it, and call startIn.
+type environment struct {
+	fs       vfs.FS        // holds the data directory and the archive
+	resolver *net.Resolver // looks up SRV records
+
+	// now, if set, replaces the clock for tokens. If it is nil, a call needs no extra reading of the clock.
+	now func() time.Time
+	// watchBudget limits the bytes that wait in a watch stream. 0 means the default of the service.
+	watchBudget int
+	// admitted, if set, is called after the access check of a request and before its proposal.
+	admitted func()
+	// sending, if set, wraps the function that sends messages to other members.
+	sending func(send func([]*raftpb.Message)) func([]*raftpb.Message)
+}
+
+// defaultEnvironment returns the file system and the resolver of the operating system, without hooks.
+func defaultEnvironment() environment {
+	return environment{fs: vfs.Default, resolver: net.DefaultResolver}
+}
