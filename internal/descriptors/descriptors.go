@@ -5,18 +5,23 @@ package descriptors
 import "fmt"
 
 const (
-	// least is the minimum number of descriptors reserved for the member itself, as in upstream.
-	least = 150
 	// own covers the log, certificates, dialed members and files that are open for a moment.
 	own = 50
 	// mostTables is how many table files a store keeps open if the limit allows it.
 	mostTables = 1000
 	// fewestTables is the lowest limit of open files that the storage engine supports.
 	fewestTables = 74
+	// fewestKept and mostKept bound the descriptors that the member keeps for its own files and two stores.
+	fewestKept = own + 2*fewestTables
+	mostKept   = 150 + 2*mostTables
+	// fewestConnections is enough for a small cluster with a few clients.
+	fewestConnections = 32
+	// lowestLimit is the lowest limit that Divide accepts.
+	lowestLimit = fewestKept + fewestConnections
 )
 
-// Shares divides the descriptor limit of the process. Each share has a minimum, so their sum can exceed
-// a low limit.
+// Shares divides the descriptor limit of the process. The connections, the tables of two stores and
+// the member's other files together never exceed the limit.
 type Shares struct {
 	// Tables is how many files one store keeps open. While a snapshot is installed there are two stores.
 	Tables int
@@ -25,18 +30,18 @@ type Shares struct {
 }
 
 // Divide returns the shares of a process that may have limit descriptors. It fails if
-// the member's own files would not fit.
+// the member's own files and a few connections would not fit.
 func Divide(limit uint64) (Shares, error) {
-	if limit <= least {
-		return Shares{}, fmt.Errorf("the process may have %d files open, and a member needs more than %d: raise the limit (ulimit -n)", limit, least)
+	if limit < lowestLimit {
+		return Shares{}, fmt.Errorf("the process may have %d files open, and needs at least %d: raise the limit (ulimit -n)", limit, lowestLimit)
 	}
 	n := int(min(limit, 1<<30))
-	kept := max(least, min(n/4, least+2*mostTables))
-	s := Shares{Tables: max(fewestTables, min(mostTables, (kept-own)/2))}
+	kept := max(fewestKept, min(n/4, mostKept))
+	s := Shares{Tables: min(mostTables, (kept-own)/2)}
 	open := n - kept
-	s.Peers = min(max(open/8, 64), 4096)
-	s.Metrics = min(max(open/16, 8), 1024)
-	s.Clients = max(open-s.Peers-s.Metrics, 1)
+	s.Peers = min(max(open/8, 64), 4096, open/2)
+	s.Metrics = min(max(open/16, 8), 1024, open/8)
+	s.Clients = open - s.Peers - s.Metrics
 	return s, nil
 }
 
