@@ -97,7 +97,7 @@ func (r *restoredRun) run() error {
 		members = append(members, newMember(id))
 	}
 	for _, m := range members {
-		r.sites = append(r.sites, &spot{r: r, id: m.ID, disk: disk.New(), begin: datadir.NewCluster(m.ID, members)})
+		r.sites = append(r.sites, &spot{r: r, id: m.ID, disk: disk.New(), begin: datadir.NewCluster(m.ID, members), committed: map[string]uint64{}})
 	}
 	for _, s := range r.sites {
 		s.start()

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/internal/raft"
 )
 
 // TestRestored_MembersAgreeOrStop runs SIM_RESTORED clusters whose members get old copies of
@@ -23,6 +25,25 @@ func TestRestored_MembersAgreeOrStop(t *testing.T) {
 	if n >= 30 {
 		require.NotZero(t, sum.Stopped, "no member had to stop")
 		require.NotZero(t, sum.Whole, "no cluster was whole in the end")
+	}
+}
+
+func TestRestored_LossNeedsAllHoldersToStop(t *testing.T) {
+	committed := map[string]uint64{"k": 7}
+	stoppedWith := &spot{why: raft.ErrDiverged, had: map[string]bool{"k": true}, committed: committed}
+	stoppedWithout := &spot{why: raft.ErrDiverged}
+	gaveUp, neverHad := &spot{up: true, committed: committed}, &spot{up: true}
+	for _, tc := range []struct {
+		name  string
+		sites []*spot
+		want  bool
+	}{
+		{"the only holder has stopped", []*spot{stoppedWith, neverHad, neverHad}, true},
+		{"one of two holders runs on", []*spot{stoppedWith, gaveUp, neverHad}, false},
+		{"another member has stopped", []*spot{stoppedWithout, neverHad, neverHad}, false},
+		{"no member has stopped", []*spot{neverHad, neverHad, neverHad}, false},
+	} {
+		require.Equal(t, tc.want, (&restoredRun{sites: tc.sites}).explained("k"), tc.name)
 	}
 }
 

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -36,6 +37,10 @@ type spot struct {
 	tables int // flushes of the store
 	*rooms
 	core *replica.Core
+
+	// committed has the keys that the member has applied since the restore, each with an index at
+	// which its state had the key. The member must stop rather than give one of them up.
+	committed map[string]uint64
 }
 
 // after calls do after d, if the member's life has not ended by then.
@@ -59,6 +64,9 @@ func (s *spot) start() {
 	}
 	s.life++
 	s.rooms, s.up, s.served, s.woken, s.why = rooms, true, false, false, nil
+	// A member may be killed before it writes its commit index. It may then replace later entries.
+	known := max(s.data.Applied.Index, s.data.Recovered.HardState.GetCommit())
+	maps.DeleteFunc(s.committed, func(_ string, index uint64) bool { return index > known })
 	s.r.say("site %d starts: the store has %d, the log %d to %d, term %d", s.id, s.data.Applied.Index, s.data.Recovered.Prev.Index+1, s.last(), s.data.Recovered.HardState.GetTerm())
 	s.core = replica.NewCore(replica.Config{
 		Node: s.node, Log: s.data.Log, State: (*spotState)(s),
@@ -201,6 +209,13 @@ func (s *spot) keys() map[string]bool {
 	return there
 }
 
+// noteCommitted adds a key to committed, if it is new and the disks have been restored.
+func (s *spot) noteCommitted(key string, index uint64) {
+	if s.r.restored && s.committed[key] == 0 {
+		s.committed[key] = index
+	}
+}
+
 // spotStages implements replica.Stages for a spot. Each stage takes the same time for each
 // task, so that the tasks end in order.
 type spotStages spot
@@ -245,6 +260,12 @@ type spotState spot
 
 // Apply implements replica.State.
 func (s *spotState) Apply(entries []*raftpb.Entry, wanted func(uint64) bool, done func(uint64, any, error)) ([]*raftpb.ConfChange, *raftpb.ConfState, error) {
+	for _, e := range entries {
+		var r etcdserverpb.InternalRaftRequest
+		if e.GetType() == raftpb.EntryNormal && r.UnmarshalVT(e.GetData()) == nil && r.Put != nil {
+			(*spot)(s).noteCommitted(string(r.Put.Key), e.GetIndex())
+		}
+	}
 	return s.state.Apply(entries, wanted, done)
 }
 
@@ -278,7 +299,15 @@ func (s *spotState) Checkpoint() (*raftpb.SnapshotMetadata, error) {
 func (s *spotState) Discard(index uint64) { s.state.Discard(index) }
 
 // Install implements replica.State.
-func (s *spotState) Install(m *raftpb.SnapshotMetadata) error { return s.state.Install(m) }
+func (s *spotState) Install(m *raftpb.SnapshotMetadata) error {
+	if err := s.state.Install(m); err != nil {
+		return err
+	}
+	for key := range (*spot)(s).keys() {
+		(*spot)(s).noteCommitted(key, m.GetIndex())
+	}
+	return nil
+}
 
 // Drop implements replica.State.
 func (s *spotState) Drop(m *raftpb.SnapshotMetadata) { s.state.Drop(m) }

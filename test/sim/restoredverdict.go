@@ -4,7 +4,7 @@ import "fmt"
 
 // judge checks the cluster at the end of a run. A member that follows a leader must have the
 // leader's state. A write that was acknowledged after the restore may be missing there only if
-// at least one member that had it has stopped because of conflicting logs.
+// the members that had it have stopped because of conflicting logs (see explained).
 func (r *restoredRun) judge() error {
 	var group []*spot
 	up := 0
@@ -37,7 +37,7 @@ func (r *restoredRun) judge() error {
 		}
 		r.out.Lost++
 		if !r.explained(key) {
-			return fmt.Errorf("%s was acknowledged after the restore and is gone, and no member has stopped for it: %s", key, r.state())
+			return fmt.Errorf("%s was acknowledged after the restore and is gone, and not all members that had it have stopped: %s", key, r.state())
 		}
 	}
 	for _, read := range r.reads {
@@ -70,14 +70,18 @@ func (r *restoredRun) compare(group []*spot) error {
 	return nil
 }
 
-// explained reports whether a member that had the key has stopped because of conflicting logs.
+// explained reports whether the running members may lack a key. A member that had the key must have
+// stopped because of conflicting logs, and no running member may have committed it. A member that
+// only had the entry in its log may replace it.
 func (r *restoredRun) explained(key string) bool {
+	stopped := false
 	for _, s := range r.sites {
-		if s.why != nil && s.had[key] {
-			return true
+		if s.up && s.committed[key] != 0 {
+			return false
 		}
+		stopped = stopped || s.why != nil && s.had[key]
 	}
-	return false
+	return stopped
 }
 
 func (r *restoredRun) state() (all string) {
