@@ -45,7 +45,7 @@ type Config struct {
 	KeepAliveMinTime     time.Duration
 	KeepAliveInterval    time.Duration
 	KeepAliveTimeout     time.Duration
-	CacheBytes           int64
+	CacheBytes           int64 // memory for values, or AutomaticCache
 	QuotaBytes           int64 // 0 means 2 GiB, a negative value no limit
 
 	MemoryLock bool // lock the memory of the process
@@ -167,7 +167,7 @@ func Default() *Config {
 		KeepAliveMinTime:         5 * time.Second,
 		KeepAliveInterval:        2 * time.Hour,
 		KeepAliveTimeout:         20 * time.Second,
-		CacheBytes:               64 << 20,
+		CacheBytes:               AutomaticCache,
 		AutoCompactionMode:       compactor.ModePeriodic,
 		AutoCompactionRetention:  "0",
 		LogLevel:                 "info",

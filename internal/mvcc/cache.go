@@ -19,7 +19,9 @@ const valueOverhead = 72
 // Only misses, filling and evicting take the lock. Values are evicted by a clock algorithm: a value
 // that was used stays for a second round.
 type cache struct {
-	budget int64
+	most   int64        // the upper limit of budget
+	scaled bool         // budget follows the size of the data; only the writer uses it
+	budget atomic.Int64 // bytes
 	mu     struct {
 		sync.Mutex
 		queue  []*version // a ring: count versions from head on
@@ -30,7 +32,26 @@ type cache struct {
 	}
 }
 
-func newCache(budget int64) *cache { return &cache{budget: budget} }
+func newCache(budget int64) *cache {
+	c := &cache{most: budget}
+	c.budget.Store(budget)
+	return c
+}
+
+// A scaled cache has one byte for each dataPerCached bytes of records, and at least leastScaled. It can be
+// small, because a miss usually costs one read from the page cache of the kernel.
+const (
+	dataPerCached = 32
+	leastScaled   = 64 << 20
+)
+
+// follow adapts the budget of a scaled cache to inUse bytes of records. If the budget shrinks, later calls of
+// admit evict the excess.
+func (c *cache) follow(inUse int64) {
+	if c.scaled {
+		c.budget.Store(min(max(inUse/dataPerCached, leastScaled), c.most))
+	}
+}
 
 // get returns the cached value of v, or nil.
 func (c *cache) get(v *version) []byte {
@@ -53,7 +74,7 @@ const admitEvery = 7
 func (c *cache) wants(v *version) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.bytes+int64(v.size)+valueOverhead <= c.budget {
+	if c.mu.bytes+int64(v.size)+valueOverhead <= c.budget.Load() {
 		return true
 	}
 	c.mu.misses++
@@ -63,7 +84,7 @@ func (c *cache) wants(v *version) bool {
 // put caches kv, which was read from the store, as the value of v. The cache owns kv from then
 // on.
 func (c *cache) put(v *version, kv []byte) {
-	if int64(len(kv))+valueOverhead > c.budget {
+	if int64(len(kv))+valueOverhead > c.budget.Load() {
 		return
 	}
 	if v.cached.CompareAndSwap(nil, &value{kv: kv}) {
@@ -71,15 +92,20 @@ func (c *cache) put(v *version, kv []byte) {
 	}
 }
 
+// mostShrink is the number of bytes by which one call of admit reduces a cache that exceeds its budget.
+const mostShrink = 64 << 10
+
 // admit counts the cached value of v, and evicts others if the budget is exceeded. It is called
 // once for each time that the value is set.
 func (c *cache) admit(v *version) {
 	x := v.cached.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// A cache above its budget shrinks by mostShrink for each new value, so that no call takes long.
+	limit := max(c.budget.Load(), c.mu.bytes-mostShrink)
 	c.mu.bytes += int64(len(x.kv)) + valueOverhead
 	c.push(v)
-	for c.mu.bytes > c.budget {
+	for c.mu.bytes > limit {
 		old := c.pop()
 		y := old.cached.Load()
 		if y.used.Swap(false) {

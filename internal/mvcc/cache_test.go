@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/sim/disk"
 )
 
 func TestCache_KeepsUsedValuesWithinItsBudget(t *testing.T) {
@@ -15,7 +17,7 @@ func TestCache_KeepsUsedValuesWithinItsBudget(t *testing.T) {
 	for i := range 1000 {
 		require.NotNil(t, c.get(hot), "round %d: a value in use was evicted", i)
 		c.put(&version{main: int64(i)}, make([]byte, size))
-		require.LessOrEqual(t, c.bytes(), c.budget)
+		require.LessOrEqual(t, c.bytes(), c.budget.Load())
 	}
 	cold := &version{}
 	c.put(cold, make([]byte, size))
@@ -50,5 +52,52 @@ func TestCache_ConcurrentUse(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	require.LessOrEqual(t, c.bytes(), c.budget)
+	require.LessOrEqual(t, c.bytes(), c.budget.Load())
+}
+
+func TestCache_FollowsTheSizeOfTheData(t *testing.T) {
+	const mib = 1 << 20
+	for _, c := range []struct{ most, data, want int64 }{
+		{most: 1024 * mib, data: 0, want: 64 * mib},
+		{most: 1024 * mib, data: 3200 * mib, want: 100 * mib},
+		{most: 80 * mib, data: 3200 * mib, want: 80 * mib},
+		{most: 8 * mib, data: 0, want: 8 * mib},
+	} {
+		values := newCache(c.most)
+		values.follow(c.data)
+		require.Equal(t, c.most, values.budget.Load(), "a cache with a fixed size")
+		values.scaled = true
+		values.follow(c.data)
+		require.Equal(t, c.want, values.budget.Load(), "%+v", c)
+	}
+}
+
+// After a compaction the data may be much smaller. The apply loop must not evict the whole excess at once.
+func TestCache_ShrinksInSteps(t *testing.T) {
+	const size = 1000
+	c, kv := newCache(2*leastScaled), make([]byte, size)
+	c.scaled = true
+	for c.bytes() < 2*leastScaled-size-valueOverhead {
+		c.put(&version{}, kv)
+	}
+	c.follow(0)
+	for before := c.bytes(); before > leastScaled; before = c.bytes() {
+		c.put(&version{}, kv)
+		require.Less(t, c.bytes(), before)
+		require.LessOrEqual(t, before-c.bytes(), int64(mostShrink+size+valueOverhead))
+	}
+}
+
+func TestScaleCache_LimitsTheValuesInMemory(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1<<30)
+	require.NoError(t, err)
+	u.ScaleCache()
+	for i := range 70 {
+		u.Put([]byte{byte(i)}, make([]byte, 1<<20), 0)
+		u.End()
+		commit(t, s, u)
+	}
+	require.InDelta(t, leastScaled-1<<20, u.keyspace.cache.bytes(), 1<<20)
 }

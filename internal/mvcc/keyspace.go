@@ -60,6 +60,10 @@ func Load(s *store.Store, revision, cacheBytes int64) (*Update, error) {
 	return u, nil
 }
 
+// ScaleCache makes the size of the cache follow the size of the data, from the next Publish on. The
+// cacheBytes of Load become its upper limit.
+func (u *Update) ScaleCache() { u.keyspace.cache.scaled = true }
+
 // load returns the record of a version, from the cache or from the store.
 func (k *Keyspace) load(v *version) ([]byte, error) {
 	if kv := k.cache.get(v); kv != nil {

@@ -107,6 +107,7 @@ func (u *Update) Changes() []Change { return u.published }
 // Publish returns the view after all closed entries. The changes must be in the store by now.
 // Changes returns them until the next Publish.
 func (u *Update) Publish() *View {
+	u.keyspace.cache.follow(u.inUse)
 	for i := range u.changes {
 		c := &u.changes[i]
 		if !c.Tombstone {

@@ -21,6 +21,8 @@ type Options struct {
 	Data datadir.Options
 	// CacheBytes is the size of the value cache.
 	CacheBytes int64
+	// ScaleCache makes the cache follow the size of the data, up to CacheBytes.
+	ScaleCache bool
 	// Machine has the settings of the machine.
 	Machine machine.Options
 	// OnLeaseChanges, if set, is called with changes of leases, after their publication and before any
@@ -67,7 +69,7 @@ func Open(o Options) (*State, error) {
 		return nil, err
 	}
 	s := &State{Data: d, options: o}
-	keys, err := mvcc.Load(d.Store(), d.Applied.Revision, o.CacheBytes)
+	keys, err := s.loadKeys(d.Store(), d.Applied.Revision)
 	if err == nil {
 		s.Machine, err = machine.New(d.Store(), keys, o.Machine)
 	}
@@ -177,7 +179,7 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 	if err != nil {
 		return err
 	}
-	keys, err := mvcc.Load(next.Store, a.Revision, s.options.CacheBytes)
+	keys, err := s.loadKeys(next.Store, a.Revision)
 	if err != nil {
 		return fmt.Errorf("the keys of the snapshot at entry %d: %w", a.Index, err)
 	}
@@ -196,4 +198,13 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 	s.Watch.Replaced()
 	s.Data.Retire(old, s.options.Failed)
 	return nil
+}
+
+// loadKeys reads the keyspace of a store. revision is that of the store's applied record.
+func (s *State) loadKeys(from *store.Store, revision int64) (*mvcc.Update, error) {
+	keys, err := mvcc.Load(from, revision, s.options.CacheBytes)
+	if err == nil && s.options.ScaleCache {
+		keys.ScaleCache()
+	}
+	return keys, err
 }

@@ -1,0 +1,37 @@
+package server
+
+import (
+	"io"
+	"testing"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+	"github.com/stretchr/testify/require"
+)
+
+func TestCacheBytes_FollowsTheMemoryUnlessItIsSet(t *testing.T) {
+	for given, want := range map[string]int64{"": 16 << 20, "auto": 16 << 20, "0": 0, "1GiB": 1 << 30} {
+		var args []string
+		if given != "" {
+			args = []string{"--cache-bytes", given}
+		}
+		c, _, err := Parse(args, nil, io.Discard)
+		require.NoError(t, err, given)
+		require.Equal(t, want, c.cacheLimit(func() int64 { return 256 << 20 }), given)
+	}
+	for _, given := range []string{"-1", "automatic"} {
+		c, _, err := Parse([]string{"--cache-bytes", given}, nil, io.Discard)
+		if err == nil {
+			err = c.Validate()
+		}
+		require.ErrorContains(t, err, "--cache-bytes", given)
+		require.ErrorContains(t, err, "auto, or", given)
+	}
+}
+
+func TestMemory_TheLowestLimitCounts(t *testing.T) {
+	none := func() (uint64, error) { return 0, memlimit.ErrNoLimit }
+	require.EqualValues(t, 100, leastMemory(memlimit.Limit(100), memlimit.Limit(200)))
+	require.EqualValues(t, 200, leastMemory(memlimit.Limit(1<<63), memlimit.Limit(200)))
+	require.EqualValues(t, 200, leastMemory(none, memlimit.Limit(200)))
+	require.EqualValues(t, assumedMemory, leastMemory(none, none))
+}
