@@ -77,7 +77,7 @@ func newEpoch(changes []change) *epoch {
 	e.keys = keys{bytes: make([]byte, 0, size), ends: make([]uint32, 0, len(sorted))}
 	e.mains, e.sums = make([]int64, len(sorted)), make([]int32, len(sorted)+1)
 	for i, c := range sorted {
-		e.keys.insert(i, c.key)
+		e.keys.push(c.key)
 		e.mains[i] = c.main
 		e.sums[i+1] = e.sums[i] + c.delta
 	}

@@ -1,11 +1,11 @@
 package mvcc
 
-// keys has the keys of a node in order, in one piece of memory. So a search uses
+// keys is a list of keys in one piece of memory. So a search uses
 // few cache lines, and the garbage collector sees one object without pointers.
 type keys struct {
 	bytes []byte
 	ends  []uint32 // the i-th key ends here
-	// shared means that a published node has the same memory. The first change copies it.
+	// shared means that a published node has the same memory. The first change copies it, except for push.
 	shared bool
 }
 
@@ -15,7 +15,7 @@ func (k *keys) share() keys { return keys{k.bytes, k.ends, true} }
 // unshare copies shared memory, with space for n more keys that have size bytes together.
 func (k *keys) unshare(n, size int) {
 	if k.shared {
-		*k = k.clone(0, k.len()+n, size)
+		*k = k.clone(0, k.len(), n, size)
 	}
 }
 
@@ -34,7 +34,7 @@ func (k *keys) begin(i int) uint32 {
 // at returns the i-th key. It aliases the memory of the node.
 func (k *keys) at(i int) string { return view(k.bytes[k.begin(i):k.ends[i]]) }
 
-// find returns the index of the first key that is not below key.
+// find returns the index of the first key that is not below key. The keys must be sorted.
 func (k *keys) find(key string) int {
 	lo, hi := 0, len(k.ends)
 	for lo < hi {
@@ -45,6 +45,18 @@ func (k *keys) find(key string) int {
 		}
 	}
 	return lo
+}
+
+// hasRoom reports whether push can add a key of size bytes without an allocation.
+func (k *keys) hasRoom(size int) bool {
+	return len(k.ends) < cap(k.ends) && size <= cap(k.bytes)-len(k.bytes)
+}
+
+// push adds key as the last key. It may use the free capacity of shared memory, so only the newest of the
+// lists that share it may call push.
+func (k *keys) push(key string) {
+	k.bytes = append(k.bytes, key...)
+	k.ends = append(k.ends, uint32(len(k.bytes)))
 }
 
 // insert inserts key as the i-th key.
@@ -75,33 +87,15 @@ func (k *keys) remove(i int) {
 	}
 }
 
-// cut keeps the first n keys.
-func (k *keys) cut(n int) {
-	k.bytes = k.bytes[:k.begin(n)]
-	k.ends = k.ends[:n]
-}
+// reset removes all keys and keeps the memory, which must not be shared.
+func (k *keys) reset() { k.bytes, k.ends = k.bytes[:0], k.ends[:0] }
 
-// append adds the keys of o, which are greater.
-func (k *keys) append(o *keys) {
-	k.unshare(o.len(), o.size())
-	base := uint32(len(k.bytes))
-	k.bytes = append(k.bytes, o.bytes...)
-	for _, end := range o.ends {
-		k.ends = append(k.ends, base+end)
-	}
-}
-
-// clone copies the keys from the i-th on. most is the capacity of the copy in keys, and room
-// its spare capacity in bytes.
-func (k *keys) clone(i, most, room int) keys {
-	begin, n := k.begin(i), len(k.ends)-i
-	c := keys{bytes: make([]byte, 0, len(k.bytes)-int(begin)+room), ends: make([]uint32, n, max(most, n))}
-	c.bytes = append(c.bytes, k.bytes[begin:]...)
-	copy(c.ends, k.ends[i:])
-	if begin > 0 {
-		for x := range c.ends {
-			c.ends[x] -= begin
-		}
+// clone copies the keys from the index begin to the index end. The copy has room for n more keys, with size
+// bytes together.
+func (k *keys) clone(begin, end, n, size int) keys {
+	c := keys{bytes: make([]byte, 0, int(k.begin(end)-k.begin(begin))+size), ends: make([]uint32, 0, end-begin+n)}
+	for i := begin; i < end; i++ {
+		c.push(k.at(i))
 	}
 	return c
 }

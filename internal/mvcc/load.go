@@ -219,8 +219,7 @@ type builder struct {
 }
 
 func (b *builder) push(key string, v *version) {
-	b.next.keys.insert(b.next.keys.len(), key)
-	b.next.heads = append(b.next.heads, v)
+	b.next.insertKey(b.next.keys.len(), key, v)
 	if b.packed() {
 		b.flush()
 	}
@@ -233,11 +232,9 @@ func (b *builder) packed() bool {
 
 // flush makes a node from next: a leaf, or an inner node.
 func (b *builder) flush() {
-	n := b.w.part(&b.next, 0, fanout+1)
-	n.sum()
-	b.level = append(b.level, n)
+	b.level = append(b.level, b.w.part(&b.next, 0, b.next.keys.len()))
 	b.next = node{keys: b.next.keys, heads: b.next.heads[:0], kids: b.next.kids[:0]}
-	b.next.keys.cut(0)
+	b.next.keys.reset()
 }
 
 // finish adds the upper levels to the leaves, and sets the tree of the writer.
@@ -250,7 +247,7 @@ func (b *builder) finish() {
 		kids := b.level
 		b.level = nil
 		for i, kid := range kids {
-			b.next.keys.insert(b.next.keys.len(), kid.keys.at(0))
+			b.next.keys.push(kid.first())
 			b.next.kids = append(b.next.kids, kid)
 			if b.packed() || i == len(kids)-1 {
 				b.flush()

@@ -1,13 +1,10 @@
 package mvcc
 
-import (
-	"sync/atomic"
-	"unsafe"
-)
+import "slices"
 
 const (
 	// fanout is the largest number of keys in a leaf, and of children in an inner node. A new
-	// key copies its leaf: all keys, and 12 bytes for each. A smaller fanout makes the tree deeper,
+	// key copies the children of each inner node on its path. A smaller fanout makes the tree deeper,
 	// and each search slower.
 	fanout = 64
 	// fatNode is the size of the keys at which a node is split before it is full. So the copy
@@ -28,18 +25,19 @@ type node struct {
 	// must use head, which loads atomically.
 	heads []*version
 	kids  []*node
+	// order has the indexes of the keys and heads of a leaf, sorted by key; see leaf.go.
+	order [fanout + 1]uint8
 }
 
 func (n *node) leaf() bool { return n.kids == nil }
 
-func (n *node) slot(i int) *unsafe.Pointer { return (*unsafe.Pointer)(unsafe.Pointer(&n.heads[i])) }
-
-// head returns the newest version of the i-th key of a leaf.
-func (n *node) head(i int) *version { return (*version)(atomic.LoadPointer(n.slot(i))) }
-
-// setHead sets the newest version of the i-th key. Only the writer may call it. Readers of all
-// trees that share the leaf see the change.
-func (n *node) setHead(i int, v *version) { atomic.StorePointer(n.slot(i), unsafe.Pointer(v)) }
+// first returns the lowest key of a leaf, or the first bound of an inner node.
+func (n *node) first() string {
+	if n.leaf() {
+		return n.key(0)
+	}
+	return n.keys.at(0)
+}
 
 // child returns the index of the child for key.
 func (n *node) child(key string) int {
@@ -66,8 +64,8 @@ func (n *node) place(key string) (leaf *node, i int, ok bool) {
 	for !n.leaf() {
 		n = n.kids[n.child(key)]
 	}
-	i = n.keys.find(key)
-	return n, i, i < n.keys.len() && n.keys.at(i) == key
+	i = n.rank(key)
+	return n, i, i < n.keys.len() && n.key(i) == key
 }
 
 // get returns the newest version of key, or nil if there is none.
@@ -91,7 +89,7 @@ func (t tree) below(key string) int {
 		}
 		n = n.kids[i]
 	}
-	for i := range n.keys.find(key) {
+	for i := range n.rank(key) {
 		if n.head(i).liveAt(t.revision) != nil {
 			total++
 		}
@@ -105,8 +103,8 @@ func (t tree) ascend(lo string, fn func(key string, head *version) bool) { t.roo
 
 func (n *node) ascend(lo string, fn func(string, *version) bool) bool {
 	if n.leaf() {
-		for i := n.keys.find(lo); i < n.keys.len(); i++ {
-			if !fn(n.keys.at(i), n.head(i)) {
+		for i := n.rank(lo); i < n.keys.len(); i++ {
+			if !fn(n.key(i), n.head(i)) {
 				return false
 			}
 		}
@@ -143,34 +141,27 @@ func (w *writer) set(key string, v *version) {
 	leaf.setHead(i, v)
 }
 
-// own returns n if it belongs to the writer. Otherwise it returns a copy that does, with space
-// for one more child. The copy shares the keys of n: in most nodes of a path, the keys do not
-// change.
+// own returns n if it belongs to the writer. Otherwise it returns a copy that does. The copy shares the
+// keys of n, and the heads of a leaf.
 func (w *writer) own(n *node) *node {
 	if n.gen == w.gen {
 		return n
 	}
-	c := &node{gen: w.gen, live: n.live, keys: n.keys.share()}
-	c.copyChildren(n, 0, n.keys.len()+1)
-	return c
+	c := *n
+	c.gen, c.keys, c.kids = w.gen, n.keys.share(), slices.Clone(n.kids)
+	return &c
 }
 
-// part copies the keys and children of n from the i-th on. most is the capacity of the new node.
-// The caller sets its live count.
-func (w *writer) part(n *node, i, most int) *node {
-	c := &node{gen: w.gen, keys: n.keys.clone(i, most, 0)}
-	c.copyChildren(n, i, most)
-	return c
-}
-
-// copyChildren gives n the children of another node from the i-th on, in a new slice of capacity
-// most.
-func (n *node) copyChildren(from *node, i, most int) {
-	if from.leaf() {
-		n.heads = append(make([]*version, 0, most), from.heads[i:]...)
+// part returns a new node with copies of the keys and children of n from the index begin to the index end.
+func (w *writer) part(n *node, begin, end int) *node {
+	c := &node{gen: w.gen}
+	if n.leaf() {
+		c.takeSlots(n, begin, end, 0, 0)
 	} else {
-		n.kids = append(make([]*node, 0, most), from.kids[i:]...)
+		c.keys, c.kids = n.keys.clone(begin, end, 0, 0), slices.Clone(n.kids[begin:end])
 	}
+	c.sum()
+	return c
 }
 
 // sum recomputes the live count of n from its children.
@@ -207,7 +198,7 @@ func (w *writer) insert(key string, v *version) {
 		left := w.root
 		w.root = &node{gen: w.gen, kids: []*node{left, right}}
 		w.root.keys.insert(0, "")
-		w.root.keys.insert(1, right.keys.at(0))
+		w.root.keys.insert(1, right.first())
 		w.root.sum()
 	}
 }
@@ -220,9 +211,8 @@ func (w *writer) insertInto(n *node, key string, v *version) (right *node) {
 	}
 	i := 0
 	if n.leaf() {
-		i = n.keys.find(key)
-		n.keys.insert(i, key)
-		n.heads = insertAt(n.heads, i, v)
+		i = n.rank(key)
+		n.insertKey(i, key, v)
 	} else {
 		i = n.child(key)
 		n.kids[i] = w.own(n.kids[i])
@@ -231,8 +221,8 @@ func (w *writer) insertInto(n *node, key string, v *version) (right *node) {
 			return nil
 		}
 		i++
-		n.keys.insert(i, split.keys.at(0))
-		n.kids = insertAt(n.kids, i, split)
+		n.keys.insert(i, split.first())
+		n.kids = slices.Insert(n.kids, i, split)
 	}
 	if !n.full() {
 		return nil
@@ -252,17 +242,8 @@ func (w *writer) split(n *node, atEnd bool) *node {
 	if atEnd {
 		m = n.keys.len() - 1
 	}
-	right := w.part(n, m, fanout+1)
-	right.sum()
-	n.keys.cut(m)
-	if n.leaf() {
-		clear(n.heads[m:])
-		n.heads = n.heads[:m]
-	} else {
-		clear(n.kids[m:])
-		n.kids = n.kids[:m]
-	}
-	n.live -= right.live
+	right := w.part(n, m, n.keys.len())
+	*n = *w.part(n, 0, m)
 	return right
 }
 
@@ -279,9 +260,8 @@ func (w *writer) remove(key string) {
 // child is merged into its left neighbour if both fill at most half a node.
 func (w *writer) removeFrom(n *node, key string) {
 	if n.leaf() {
-		if i := n.keys.find(key); i < n.keys.len() && n.keys.at(i) == key {
-			n.keys.remove(i)
-			n.heads = removeAt(n.heads, i)
+		if _, i, ok := n.place(key); ok {
+			n.removeKey(i)
 		}
 		return
 	}
@@ -293,18 +273,24 @@ func (w *writer) removeFrom(n *node, key string) {
 	case kid.keys.len() == 0 && len(n.kids) > 1:
 		n.drop(i)
 	case i > 0 && kid.small(n.kids[i-1]):
-		left := w.own(n.kids[i-1])
-		first := left.keys.len()
-		left.keys.append(&kid.keys)
-		if !left.leaf() {
-			left.keys.remove(first) // kid's first bound was unused and may be too low; use the parent's
-			left.keys.insert(first, n.keys.at(i))
-		}
-		left.live += kid.live
-		left.heads = append(left.heads, kid.heads...)
-		left.kids = append(left.kids, kid.kids...)
-		n.kids[i-1] = left
+		n.kids[i-1] = w.own(n.kids[i-1])
+		n.kids[i-1].merge(kid, n.keys.at(i))
 		n.drop(i)
+	}
+}
+
+// merge appends the keys and children of the right neighbour, which has this bound in the parent.
+func (n *node) merge(right *node, bound string) {
+	n.live += right.live
+	for i := range right.heads {
+		n.insertKey(len(n.heads), right.key(i), right.head(i))
+	}
+	for i, kid := range right.kids {
+		if i > 0 { // the first bound of right is unused, and may be too low
+			bound = right.keys.at(i)
+		}
+		n.keys.insert(len(n.kids), bound)
+		n.kids = append(n.kids, kid)
 	}
 }
 
@@ -315,18 +301,5 @@ func (n *node) small(left *node) bool {
 
 func (n *node) drop(i int) {
 	n.keys.remove(i)
-	n.kids = removeAt(n.kids, i)
-}
-
-func insertAt[T any](s []*T, i int, x *T) []*T {
-	s = append(s, nil)
-	copy(s[i+1:], s[i:])
-	s[i] = x
-	return s
-}
-
-func removeAt[T any](s []*T, i int) []*T {
-	copy(s[i:], s[i+1:])
-	s[len(s)-1] = nil
-	return s[:len(s)-1]
+	n.kids = slices.Delete(n.kids, i, i+1)
 }

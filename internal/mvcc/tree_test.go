@@ -3,10 +3,15 @@ package mvcc
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
+	"slices"
 	"sort"
 	"strings"
+	"sync"
 	"testing"
+	"unsafe"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -27,9 +32,9 @@ func check(t *testing.T, tr tree) {
 			live := 0
 			require.Equal(t, len(n.heads), n.keys.len())
 			for i := range n.heads {
-				require.GreaterOrEqual(t, n.keys.at(i), lo)
+				require.GreaterOrEqual(t, n.key(i), lo)
 				if i > 0 {
-					require.Greater(t, n.keys.at(i), n.keys.at(i-1))
+					require.Greater(t, n.key(i), n.key(i-1))
 				}
 				if n.head(i).liveAt(tr.revision) != nil {
 					live++
@@ -134,6 +139,61 @@ func TestTree_AgainstAMap(t *testing.T) {
 			require.Equal(t, sort.SearchStrings(s.live, k), s.tree.below(k))
 		}
 	}
+}
+
+// Leaves share their slots with their published copies. Readers of these copies run beside the writer.
+func TestTree_ReadersKeepTheirKeysBesideTheWriter(t *testing.T) {
+	const n = 3000
+	name := func(i int) string { return fmt.Sprintf("%05d", i*7919%n) }
+	w := newWriter()
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	read := func(tr tree, begin, end int) {
+		var want []string
+		for i := begin; i < end; i++ {
+			want = append(want, name(i))
+		}
+		slices.Sort(want)
+		readers.Go(func() {
+			for range 5 {
+				var got []string
+				tr.ascend("", func(key string, head *version) bool {
+					got = append(got, key)
+					return name(int(head.main)) == key
+				})
+				assert.True(t, slices.Equal(want, got), "the tree with the keys %d to %d", begin, end)
+				runtime.Gosched()
+			}
+		})
+	}
+	for i := range n {
+		w.insert(name(i), &version{main: int64(i)})
+		if tr := w.publish(n); i%37 == 0 {
+			read(tr, 0, i+1)
+		}
+	}
+	for i := range n {
+		w.remove(name(i))
+		if tr := w.publish(n); i%37 == 0 {
+			read(tr, i+1, n)
+		}
+	}
+}
+
+// Most insertions use a free slot, and copy no keys.
+func TestTree_InsertionCausesLittleGarbage(t *testing.T) {
+	const n, keyBytes = 2000, 100
+	w, r, head := newWriter(), rand.New(rand.NewPCG(1, 2)), made(2)
+	copies := 0
+	for range n {
+		key := fmt.Sprintf("%0*d", keyBytes, r.Uint64())
+		before, _, _ := w.root.place(key)
+		w.insert(key, head)
+		if after, _, _ := w.publish(2).root.place(key); unsafe.SliceData(after.keys.bytes) != unsafe.SliceData(before.keys.bytes) {
+			copies++
+		}
+	}
+	require.Less(t, copies, n/5)
 }
 
 func TestTree_InsertionInOrderFillsLeaves(t *testing.T) {

@@ -1,0 +1,94 @@
+package mvcc
+
+import (
+	"slices"
+	"sync/atomic"
+	"unsafe"
+)
+
+// A leaf keeps its keys and heads in slots, in the order of their arrival, and node.order sorts the slots. A
+// new key takes the next free slot, which no published copy of the leaf reads. So all copies share the slots,
+// and an insertion copies only the node. The methods in this file take the rank of a key, not its slot.
+
+// The free slots that a leaf gets when its slots are used up, and the limit of the bytes for their keys. More
+// slots would waste memory. Fewer would cause more garbage, and the leaves that survive it fragment the heap.
+const (
+	freeSlots = 8
+	freeBytes = 1 << 10
+)
+
+// key returns the i-th key of a leaf. It aliases the memory of the leaf.
+func (n *node) key(i int) string { return n.keys.at(int(n.order[i])) }
+
+func (n *node) slot(i int) *unsafe.Pointer {
+	return (*unsafe.Pointer)(unsafe.Pointer(&n.heads[n.order[i]]))
+}
+
+// head returns the newest version of the i-th key of a leaf.
+func (n *node) head(i int) *version { return (*version)(atomic.LoadPointer(n.slot(i))) }
+
+// setHead sets the newest version of the i-th key. Only the writer may call it. Readers of all
+// trees that share the slots see the change.
+func (n *node) setHead(i int, v *version) { atomic.StorePointer(n.slot(i), unsafe.Pointer(v)) }
+
+// rank returns the index of the first key of a leaf that is not below key.
+func (n *node) rank(key string) int {
+	lo, hi := 0, len(n.heads)
+	for lo < hi {
+		if m := int(uint(lo+hi) >> 1); n.key(m) < key {
+			lo = m + 1
+		} else {
+			hi = m
+		}
+	}
+	return lo
+}
+
+// insertKey makes key the i-th key of a leaf that belongs to the writer. It does not change the live count.
+func (n *node) insertKey(i int, key string, head *version) {
+	count := len(n.heads)
+	if count == cap(n.heads) || !n.keys.hasRoom(len(key)) {
+		free := min(freeSlots, fanout+1-count)
+		n.takeSlots(n, 0, count, free, len(key)+min((free-1)*len(key), freeBytes))
+	}
+	n.keys.push(key)
+	n.heads = append(n.heads, head)
+	copy(n.order[i+1:], n.order[i:count])
+	n.order[i] = uint8(count)
+}
+
+// removeKey removes the i-th key of a leaf that belongs to the writer. It does not change the live count.
+func (n *node) removeKey(i int) {
+	if n.keys.shared {
+		n.takeSlots(n, 0, len(n.heads), 0, 0)
+	}
+	slot := n.order[i]
+	n.keys.remove(int(slot))
+	n.heads = slices.Delete(n.heads, int(slot), int(slot)+1)
+	copy(n.order[i:], n.order[i+1:])
+	for j, other := range n.order[:len(n.heads)] {
+		if other > slot {
+			n.order[j]--
+		}
+	}
+}
+
+// takeSlots gives n new slots with the keys of a leaf from the rank begin to the rank end. from may be n.
+// The new slots have room for free more keys, with bytes bytes together.
+func (n *node) takeSlots(from *node, begin, end, free, bytes int) {
+	for i := begin; i < end; i++ {
+		bytes += len(from.key(i))
+	}
+	// With Grow the capacity includes the rest of the allocation.
+	count := end - begin + free
+	sorted := keys{bytes: slices.Grow([]byte(nil), bytes), ends: slices.Grow([]uint32(nil), count)}
+	heads := slices.Grow([]*version(nil), count)
+	for i := begin; i < end; i++ {
+		sorted.push(from.key(i))
+		heads = append(heads, from.head(i))
+	}
+	n.keys, n.heads = sorted, heads
+	for i := range heads {
+		n.order[i] = uint8(i)
+	}
+}
