@@ -11,9 +11,10 @@ import (
 // and an insertion copies only the node. The methods in this file take the rank of a key, not its slot.
 
 // The free slots that a leaf gets when its slots are used up, and the limit of the bytes for their keys. More
-// slots would waste memory. Fewer would cause more garbage, and the leaves that survive it fragment the heap.
+// slots would waste memory. Fewer would cause more garbage, which fragments the heap. With 17, a leaf is copied
+// once between two splits.
 const (
-	freeSlots = 8
+	freeSlots = 17
 	freeBytes = 1 << 10
 )
 
