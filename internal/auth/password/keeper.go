@@ -62,10 +62,11 @@ type Keeper struct {
 
 	mu struct {
 		sync.Mutex
-		queue   queue
-		running int
-		used    bool // a hash was computed lately
-		raised  bool // lendProcessors runs
+		queue    queue
+		running  int
+		suspects int  // running hashes for addresses that were refused
+		used     bool // a hash was computed lately
+		raised   bool // lendProcessors runs
 	}
 	requests activity
 	stop     chan struct{} // closed by Close
@@ -98,10 +99,11 @@ func (k *Keeper) Hash(ctx context.Context, user, address, password string) (hash
 	if len(password) > MaxLength {
 		return nil, ErrTooLong
 	}
-	if err := k.acquire(ctx, user, address); err != nil {
+	w, err := k.acquire(ctx, user, address)
+	if err != nil {
 		return nil, err
 	}
-	defer k.release()
+	defer k.release(w)
 	return k.hash([]byte(password), k.options.Cost, k.pause(ctx))
 }
 
@@ -110,10 +112,11 @@ func (k *Keeper) Hash(ctx context.Context, user, address, password string) (hash
 // user. A nil, damaged or too costly hash never matches, but takes as long as a hash with the
 // configured cost. Other errors are ErrBusy, ErrClosed and that of ctx.
 func (k *Keeper) Compare(ctx context.Context, user, address string, lookup func() (hash []byte, err error), password string) (bool, error) {
-	if err := k.acquire(ctx, user, address); err != nil {
+	w, err := k.acquire(ctx, user, address)
+	if err != nil {
 		return false, err
 	}
-	defer k.release()
+	defer k.release(w)
 	hash, err := lookup()
 	if err != nil {
 		return false, err
@@ -126,7 +129,14 @@ func (k *Keeper) Compare(ctx context.Context, user, address string, lookup func(
 		fits, hash = false, k.dummy
 	}
 	same, err := k.compare(hash, []byte(password), k.pause(ctx))
-	return same && fits, err
+	if err != nil {
+		return false, err
+	}
+	same = same && fits
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.mu.queue.compared(address, !same)
+	return same, nil
 }
 
 // Options.Cost may be exceeded up to these costs. A hash of cost 15 takes two seconds, one of
@@ -167,27 +177,27 @@ func (k *Keeper) pause(ctx context.Context) func() error {
 	}
 }
 
-// acquire waits in the queue until the call may compute a hash. release must follow.
-func (k *Keeper) acquire(ctx context.Context, user, address string) error {
+// acquire waits in the queue until the call may compute a hash. Without an error, release must follow.
+func (k *Keeper) acquire(ctx context.Context, user, address string) (*waiter, error) {
 	if err := ctx.Err(); err != nil {
-		return err
+		return nil, err
 	}
 	w, err := k.enter(user, address)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	select {
 	case err := <-w.admitted:
-		return err
+		return w, err
 	case <-ctx.Done():
 	}
 	k.mu.Lock()
 	waited := k.mu.queue.remove(w)
 	k.mu.Unlock()
 	if !waited && <-w.admitted == nil { // admitted meanwhile
-		k.release()
+		k.release(w)
 	}
-	return ctx.Err()
+	return nil, ctx.Err()
 }
 
 // enter puts a call into the queue.
@@ -211,19 +221,33 @@ func (k *Keeper) enter(user, address string) (*waiter, error) {
 	return w, nil
 }
 
-// release lets the next call compute.
-func (k *Keeper) release() {
+// release ends the hash of w, and lets the next call compute.
+func (k *Keeper) release(w *waiter) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.mu.running--
+	if w.suspect {
+		k.mu.suspects--
+	}
 	k.admit()
 }
+
+// suspectShare divides Options.Parallel to give the hashes for refused addresses that run beside reads and
+// writes. So a flood of wrong passwords leaves most processors alone.
+const suspectShare = 4
 
 // admit lets calls of the queue compute, up to Parallel. k.mu is held.
 func (k *Keeper) admit() {
 	for k.mu.queue.len() > 0 && k.mu.running < k.options.Parallel && !k.closed() {
+		w := k.mu.queue.pop(k.mu.suspects < max(1, k.options.Parallel/suspectShare) || !k.requests.recent(time.Now()))
+		if w == nil {
+			break // the release of a running suspect calls admit again
+		}
 		k.mu.running++
-		k.mu.queue.pop().admitted <- nil
+		if w.suspect {
+			k.mu.suspects++
+		}
+		w.admitted <- nil
 	}
 	if k.mu.running > 0 {
 		k.mu.used = true
@@ -273,7 +297,7 @@ func (k *Keeper) Close() {
 		close(k.stop)
 	}
 	for k.mu.queue.len() > 0 {
-		k.mu.queue.pop().admitted <- ErrClosed
+		k.mu.queue.pop(true).admitted <- ErrClosed
 	}
 	k.mu.Unlock()
 	k.lending.Wait()

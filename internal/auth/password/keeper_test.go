@@ -187,6 +187,48 @@ func TestKeeper_BoundsParallelHashes(t *testing.T) {
 	})
 }
 
+func TestKeeper_RefusedAddressUsesFewProcessorsBesideRequests(t *testing.T) {
+	for _, c := range []struct {
+		name, password string
+		requests       bool
+		most           int
+	}{
+		{"wrong passwords beside requests", "wrong", true, 2},
+		{"wrong passwords at an idle member", "wrong", false, 8},
+		{"right passwords beside requests", "right", true, 8},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const takes = 50 * time.Millisecond
+				s := newSlow(t, Options{Parallel: 8}, takes)
+				ctx, stop := context.WithCancel(background)
+				var requests sync.WaitGroup
+				defer requests.Wait()
+				defer stop()
+				requests.Go(func() {
+					for ; c.requests && ctx.Err() == nil; time.Sleep(time.Millisecond) {
+						s.GiveWay()
+					}
+				})
+				all := []chan error{s.login(background, "u", "a", "a typo")}
+				for range 100 {
+					all = append(all, s.login(background, "u", "a", c.password))
+				}
+				time.Sleep(4*takes + takes/2)
+				_, running := held(s.Keeper)
+				require.Equal(t, c.most, running)
+
+				began := time.Now()
+				require.NoError(t, <-s.login(background, "v", "b", "right"))
+				require.Less(t, time.Since(began), 4*takes, "a login from another address")
+				for _, done := range all {
+					require.NoError(t, <-done)
+				}
+			})
+		})
+	}
+}
+
 // A flood from one address, for any number of users, does not delay logins from others.
 func TestKeeper_FloodFromOneAddressDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -16,12 +16,15 @@ type queue struct {
 type group struct {
 	waiting int
 	turn    int // queue.clock when the group had its last turn, or was created
+	// refused is set for an address if its last comparison has failed. It ends with the group.
+	refused bool
 }
 
 // waiter is a call that waits.
 type waiter struct {
 	from, user          string
 	address, name, pair *group
+	suspect             bool       // the address was refused when the call left the queue
 	admitted            chan error // buffered; receives one value, nil if the call may compute
 }
 
@@ -62,18 +65,34 @@ func join[K comparable](groups map[K]*group, key K, clock int) *group {
 	return g
 }
 
-// pop removes and returns the next call. The queue must not be empty.
-func (q *queue) pop() *waiter {
-	next := q.waiters[0]
-	for _, w := range q.waiters[1:] {
-		if had, has := next.turn(), w.turn(); has < had || has == had && w.pair.turn < next.pair.turn {
+// compared records the result of a comparison for the calls that wait from its address.
+func (q *queue) compared(from string, refused bool) {
+	if g := q.addresses[from]; g != nil {
+		g.refused = refused
+	}
+}
+
+// pop removes and returns the next call, or nil if there is none. Unless suspects is set, it skips the calls
+// from addresses that were refused.
+func (q *queue) pop(suspects bool) (next *waiter) {
+	for _, w := range q.waiters {
+		if (suspects || !w.address.refused) && (next == nil || w.before(next)) {
 			next = w
 		}
 	}
+	if next == nil {
+		return nil
+	}
+	next.suspect = next.address.refused
 	q.clock++
 	next.address.turn, next.name.turn, next.pair.turn = q.clock, q.clock, q.clock
 	q.remove(next)
 	return next
+}
+
+// before reports whether w has its turn before other.
+func (w *waiter) before(other *waiter) bool {
+	return w.turn() < other.turn() || w.turn() == other.turn() && w.pair.turn < other.pair.turn
 }
 
 // turn returns when the address or the user of a call had a turn, whichever was later.
