@@ -61,6 +61,7 @@ func (m *Member) openState(ctx context.Context) error {
 				AroundWrite:  m.counts.AroundWrite,
 				SegmentBytes: log.Segment,
 				KeepFree:     log.Low,
+				LittleSpace:  func() bool { return m.space.Low() }, // Locked sets m.space before the log is opened
 			},
 			Begin: func() (datadir.Beginning, error) {
 				begin, err := m.begin(ctx)

@@ -22,6 +22,9 @@ type Options struct {
 	// ahead does not fill a disk. 0 disables the check.
 	KeepFree int64
 
+	// LittleSpace, if set, reports whether the disk is nearly full. Release then keeps no file for Prepare.
+	LittleSpace func() bool
+
 	// ClusterID and MemberID are written into every segment and checked by Open.
 	ClusterID, MemberID uint64
 
@@ -398,10 +401,13 @@ func (l *Log) Last() Position { return l.last }
 // such entries. It keeps all entries above the Commit of the last synced HardState, and the
 // active segment. From an Installing record until the sync of the record that ends it, nothing
 // is deleted. The HardState is always in a remaining segment, because the active one begins
-// with it. The file of one segment is kept under a temporary name, for Prepare.
+// with it. While the disk has room, the file of one segment is kept under a temporary name, for Prepare.
 func (l *Log) Release(index uint64) error {
 	if l.failed != nil {
 		return l.failed
+	}
+	if l.spare.hasRetired() && !l.opts.roomToKeep() {
+		l.spare.deleteRetired(l.opts)
 	}
 	if l.now.installing || l.durable.installing {
 		return nil // the record, or the one that ends it, would be lost

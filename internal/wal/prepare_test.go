@@ -3,8 +3,10 @@ package wal
 import (
 	"errors"
 	"strings"
+	"syscall"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -98,6 +100,12 @@ func TestPrepare_PowerCutAfterASegmentIsOverwritten(t *testing.T) {
 	}
 }
 
+type noDescriptors struct{ vfs.FS }
+
+func (noDescriptors) OpenReadWrite(string, vfs.DiskWriteCategory, ...vfs.OpenOption) (vfs.File, error) {
+	return nil, syscall.EMFILE
+}
+
 func TestRelease_KeepsNoFileThatCannotBeUsed(t *testing.T) {
 	t.Run("larger than a segment", func(t *testing.T) {
 		o := testOptions(disk.New())
@@ -110,6 +118,25 @@ func TestRelease_KeepsNoFileThatCannotBeUsed(t *testing.T) {
 		o := testOptions(fs)
 		o.KeepFree = 1 << 20
 		defer released(t, o, 500).Close()
+		require.Empty(t, temporaryFiles(t, o))
+	})
+	t.Run("the disk fills up later", func(t *testing.T) {
+		o, low := testOptions(disk.New()), false
+		o.LittleSpace = func() bool { return low }
+		l := released(t, o, 500)
+		defer l.Close()
+		require.Len(t, temporaryFiles(t, o), 1)
+		low = true
+		require.NoError(t, l.Release(1))
+		require.Empty(t, temporaryFiles(t, o))
+	})
+	t.Run("the file cannot be opened", func(t *testing.T) {
+		fs := disk.New()
+		o := testOptions(fs)
+		l := released(t, o, 500)
+		defer l.Close()
+		l.opts.FS = noDescriptors{fs}
+		require.ErrorIs(t, l.Prepare(), syscall.EMFILE)
 		require.Empty(t, temporaryFiles(t, o))
 	})
 	t.Run("after Close", func(t *testing.T) {

@@ -75,11 +75,11 @@ func (l *Log) deleteOldest() error {
 	return l.forgetOldest()
 }
 
-// retireOldest takes the first segment out of the log. If the next Prepare can use its file, the file is
-// renamed and kept. A deletion would block the caller, and on a file system with discard also the next sync.
+// retireOldest takes the first segment out of the log. If no other file is kept and the disk has room, its file is
+// renamed and kept for a later Prepare. A deletion would block the caller, and on a file system with discard also the next sync.
 func (l *Log) retireOldest() error {
 	path := l.path(l.segments[0].id)
-	if l.spare.hasRetired() || !l.opts.roomToPrepare() {
+	if l.spare.hasRetired() || !l.opts.roomToKeep() {
 		return l.deleteOldest()
 	}
 	if info, err := l.opts.FS.Stat(path); err != nil || info.Size() > l.opts.SegmentBytes {

@@ -15,8 +15,7 @@ import (
 // After an error, such as a full disk, the log works without a prepared segment, and Prepare
 // may be called again. ErrLittleSpace means that Prepare did not try.
 func (l *Log) Prepare() error {
-	if !l.opts.roomToPrepare() {
-		l.spare.deleteRetired(l.opts)
+	if !l.spare.hasRetired() && !l.opts.roomToPrepare() {
 		return ErrLittleSpace
 	}
 	path, ok := l.spare.start(l.opts)
@@ -26,6 +25,8 @@ func (l *Log) Prepare() error {
 	s, err := openSpare(l.opts, path)
 	if err == nil {
 		err = s.fill(l.opts)
+	} else {
+		_ = l.opts.FS.Remove(path) // it exists if it was a released segment
 	}
 	if keep := l.spare.done(s, err == nil); !keep && s != nil {
 		s.discard(l.opts)
@@ -44,6 +45,11 @@ func (o *Options) roomToPrepare() bool {
 	}
 	usage, err := o.FS.GetDiskUsage(o.Dir)
 	return err != nil || usage.TotalBytes == 0 || usage.AvailBytes >= uint64(o.KeepFree+o.SegmentBytes)
+}
+
+// roomToKeep reports whether the disk has room for the file of a released segment.
+func (o *Options) roomToKeep() bool {
+	return (o.LittleSpace == nil || !o.LittleSpace()) && o.roomToPrepare()
 }
 
 // NeedsPrepare reports whether the active segment is at least half full and no next one is ready or being made.
