@@ -13,15 +13,18 @@ const (
 	fewestTables = 74
 	// fewestKept and mostKept bound the descriptors that the member keeps for its own files and two stores.
 	fewestKept = own + 2*fewestTables
-	mostKept   = 150 + 2*mostTables
+	mostKept   = 3*own + 2*mostTables
 	// fewestConnections is enough for a small cluster with a few clients.
 	fewestConnections = 32
+	// safeLimit is the lowest limit with room for all shares at once. Below it, a member works while its
+	// store has few tables.
+	safeLimit = fewestKept + fewestConnections
 	// lowestLimit is the lowest limit that Divide accepts.
-	lowestLimit = fewestKept + fewestConnections
+	lowestLimit = 151
 )
 
-// Shares divides the descriptor limit of the process. The connections, the tables of two stores and
-// the member's other files together never exceed the limit.
+// Shares divides the descriptor limit of the process. With a limit of 230 or more, the connections, the tables of two
+// stores and the member's other files together never exceed it.
 type Shares struct {
 	// Tables is how many files one store keeps open. While a snapshot is installed there are two stores.
 	Tables int
@@ -30,12 +33,12 @@ type Shares struct {
 }
 
 // Divide returns the shares of a process that may have limit descriptors. It fails if
-// the member's own files and a few connections would not fit.
+// the limit is too low for the member's own files and one store.
 func Divide(limit uint64) (Shares, error) {
 	if limit < lowestLimit {
 		return Shares{}, fmt.Errorf("the process may have %d files open, and needs at least %d: raise the limit (ulimit -n)", limit, lowestLimit)
 	}
-	n := int(min(limit, 1<<30))
+	n := int(min(max(limit, safeLimit), 1<<30))
 	kept := max(fewestKept, min(n/4, mostKept))
 	s := Shares{Tables: min(mostTables, (kept-own)/2)}
 	open := n - kept

@@ -8,13 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Each limit is either refused, or has room for all shares and for two stores.
+// Each limit from safeLimit on has room for all shares and for two stores.
 func TestDivide_StaysWithinTheLimit(t *testing.T) {
 	check := func(limit uint64) {
 		s, err := Divide(limit)
 		if err != nil {
-			require.Less(t, limit, uint64(230), err)
-			return
+			t.Fatalf("limit %d: %v", limit, err)
 		}
 		switch sum := own + 2*s.Tables + s.Clients + s.Peers + s.Metrics; {
 		case uint64(sum) > limit:
@@ -25,7 +24,7 @@ func TestDivide_StaysWithinTheLimit(t *testing.T) {
 			t.Fatalf("limit %d: %+v has too few for clients", limit, s)
 		}
 	}
-	for limit := range uint64(unlimited + 1) {
+	for limit := uint64(safeLimit); limit <= unlimited; limit++ {
 		check(limit)
 	}
 	for _, limit := range []uint64{1<<30 - 1, 1 << 30, 1<<30 + 1, 1 << 32, math.MaxInt64, math.MaxUint64} {
@@ -34,8 +33,19 @@ func TestDivide_StaysWithinTheLimit(t *testing.T) {
 }
 
 func TestDivide_RefusesALowLimit(t *testing.T) {
-	for limit := range uint64(230) {
+	for limit := range uint64(151) {
 		_, err := Divide(limit)
-		require.EqualError(t, err, fmt.Sprintf("the process may have %d files open, and needs at least 230: raise the limit (ulimit -n)", limit))
+		require.EqualError(t, err, fmt.Sprintf("the process may have %d files open, and needs at least 151: raise the limit (ulimit -n)", limit))
+	}
+}
+
+// Earlier versions started with these limits.
+func TestDivide_AcceptsLimitsBelowTheSafeOne(t *testing.T) {
+	least, err := Divide(safeLimit)
+	require.NoError(t, err)
+	for limit := uint64(151); limit < safeLimit; limit++ {
+		s, err := Divide(limit)
+		require.NoError(t, err)
+		require.Equal(t, least, s)
 	}
 }
