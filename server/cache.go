@@ -12,7 +12,7 @@ import (
 const AutomaticCache = math.MinInt64
 
 const (
-	// memoryPerCached is the memory of the container or machine for each byte of an automatic cache.
+	// An automatic cache gets at most 1/memoryPerCached of the memory of the container or machine.
 	memoryPerCached = 16
 	// assumedMemory applies if the system does not report its memory.
 	assumedMemory = 1 << 30

@@ -14,7 +14,7 @@ type environment struct {
 	fs       vfs.FS        // holds the data directory and the archive
 	resolver *net.Resolver // looks up SRV records
 
-	// now, if set, replaces the clock for tokens. If it is nil, a call needs no extra reading of the clock.
+	// now, if set, replaces the clock for tokens. If it is nil, package access uses its own, cheaper clock.
 	now func() time.Time
 	// watchBudget limits the bytes that wait in a watch stream. 0 means the default of the service.
 	watchBudget int

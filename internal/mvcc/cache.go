@@ -38,8 +38,8 @@ func newCache(budget int64) *cache {
 	return c
 }
 
-// A scaled cache has one byte for each dataPerCached bytes of records, and at least leastScaled. It can be
-// small, because a miss usually costs one read from the page cache of the kernel.
+// A scaled cache has one byte for each dataPerCached bytes of records, and at least leastScaled. A larger cache
+// would gain little, because a miss usually costs one read from the page cache of the kernel.
 const (
 	dataPerCached = 32
 	leastScaled   = 64 << 20
@@ -101,7 +101,7 @@ func (c *cache) admit(v *version) {
 	x := v.cached.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// A cache above its budget shrinks by mostShrink for each new value, so that no call takes long.
+	// A cache above its budget shrinks by mostShrink for each new value, which spreads the evictions over many puts.
 	limit := max(c.budget.Load(), c.mu.bytes-mostShrink)
 	c.mu.bytes += int64(len(x.kv)) + valueOverhead
 	c.push(v)

@@ -5,11 +5,11 @@ package mvcc
 type keys struct {
 	bytes []byte
 	ends  []uint32 // the i-th key ends here
-	// shared means that a published node has the same memory. The first change copies it, except for push.
+	// shared means that a published node has the same memory. Every change except push copies it first.
 	shared bool
 }
 
-// share returns keys with the same memory. k must not change afterwards.
+// share returns keys with the same memory. Afterwards only the result may be changed.
 func (k *keys) share() keys { return keys{k.bytes, k.ends, true} }
 
 // unshare copies shared memory, with space for n more keys that have size bytes together.

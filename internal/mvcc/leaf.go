@@ -10,9 +10,8 @@ import (
 // new key takes the next free slot, which no published copy of the leaf reads. So all copies share the slots,
 // and an insertion copies only the node. The methods in this file take the rank of a key, not its slot.
 
-// The free slots that a leaf gets when its slots are used up, and the limit of the bytes for their keys. More
-// slots would waste memory. Fewer would cause more garbage, which fragments the heap. With 17, a leaf is copied
-// once between two splits.
+// A leaf without a free slot is copied. The copy gets freeSlots slots, and at most freeBytes for their keys. So a leaf
+// is copied about twice between two splits. More slots would waste memory, and more copies would fragment the heap.
 const (
 	freeSlots = 17
 	freeBytes = 1 << 10
@@ -75,13 +74,14 @@ func (n *node) removeKey(i int) {
 }
 
 // takeSlots gives n new slots with the keys of a leaf from the rank begin to the rank end. from may be n.
-// The new slots have room for free more keys, with bytes bytes together.
-func (n *node) takeSlots(from *node, begin, end, free, bytes int) {
+// The new slots have room for extraKeys more keys, which have extraBytes together.
+func (n *node) takeSlots(from *node, begin, end, extraKeys, extraBytes int) {
+	bytes := extraBytes
 	for i := begin; i < end; i++ {
 		bytes += len(from.key(i))
 	}
-	// With Grow the capacity includes the rest of the allocation.
-	count := end - begin + free
+	// Grow rounds each capacity up to the size class of the allocation.
+	count := end - begin + extraKeys
 	sorted := keys{bytes: slices.Grow([]byte(nil), bytes), ends: slices.Grow([]uint32(nil), count)}
 	heads := slices.Grow([]*version(nil), count)
 	for i := begin; i < end; i++ {

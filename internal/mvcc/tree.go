@@ -18,7 +18,7 @@ const (
 type node struct {
 	gen  uint64
 	live int // the number of keys in the subtree that are live at the tree's revision
-	// keys has the keys of the heads of a leaf. In an inner node they are bounds: no key below
+	// keys has the keys of a leaf, in the order of its slots, like heads. In an inner node they are sorted bounds: no key below
 	// kids[i] is less than the i-th one. The first bound is not used.
 	keys keys
 	// heads has the newest versions. The writer replaces them concurrently with reads, so readers

@@ -37,7 +37,7 @@ func (r *restoredRun) judge() error {
 		}
 		r.out.Lost++
 		if !r.explained(key) {
-			return fmt.Errorf("%s was acknowledged after the restore and is gone, and not all members that had it have stopped: %s", key, r.state())
+			return fmt.Errorf("%s was acknowledged after the restore and is gone, and no stop of a member explains that: %s", key, r.state())
 		}
 	}
 	for _, read := range r.reads {
