@@ -61,6 +61,8 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		{ID: "steady-disk", Name: "steady load: data directory", Unit: "MB"},
 		{ID: "steady-put", Name: "steady load: p99.9 of updates and creates", Unit: "ms"},
 		{ID: "steady-sync", Name: "steady load: p99.9 of the log's syncs", Unit: "ms"},
+		// One slow sync delays all puts that arrive meanwhile, so it can decide their p99.9.
+		{ID: "steady-longest-sync", Name: "steady load: the longest sync of the log", Unit: "ms"},
 	}
 	before, err := s.syncs(ctx)
 	if err != nil {
@@ -85,11 +87,12 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		if err != nil {
 			return results{}, err
 		}
-		for i, v := range append(use, took.Seconds()*1e3, quantile(before, now, 0.999)*1e3) {
+		for i, v := range append(use, took.Seconds()*1e3, quantile(before, now, 0.999)*1e3, quantile(before, now, 1)*1e3) {
 			figures[i].Values, figures[i].Server = append(figures[i].Values, v), s.Name
 		}
-		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms\n",
-			minute+1, figures[0].Values[minute], figures[1].Values[minute], figures[2].Values[minute], figures[3].Values[minute], figures[4].Values[minute])
+		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms\n",
+			minute+1, figures[0].Values[minute], figures[1].Values[minute], figures[2].Values[minute], figures[3].Values[minute], figures[4].Values[minute],
+			figures[5].Values[minute])
 		before = now
 		head, err := get(ctx, d.conns[0], &etcdserverpb.RangeRequest{Key: []byte{0}})
 		if err != nil {
