@@ -49,7 +49,7 @@ func (c *Client) AuthEnable(ctx context.Context) (*AuthEnableResponse, error) {
 	return call[AuthEnableResponse](ctx, c, methodAuthEnable, &etcdserverpb.AuthEnableRequest{})
 }
 
-// AuthDisable disables authentication. All calls are allowed then.
+// AuthDisable disables authentication, after which all calls are allowed.
 func (c *Client) AuthDisable(ctx context.Context) (*AuthDisableResponse, error) {
 	return call[AuthDisableResponse](ctx, c, methodAuthDisable, &etcdserverpb.AuthDisableRequest{})
 }
@@ -69,7 +69,7 @@ func (c *Client) UserAdd(ctx context.Context, name, password string) (*AuthUserA
 	return c.UserAddWithOptions(ctx, name, password, nil)
 }
 
-// UserAddWithOptions adds a user. A user with NoPassword can only use a certificate.
+// UserAddWithOptions adds a user. A user with NoPassword can authenticate only with a client certificate.
 func (c *Client) UserAddWithOptions(ctx context.Context, name, password string, options *UserAddOptions) (*AuthUserAddResponse, error) {
 	return call[AuthUserAddResponse](ctx, c, methodUserAdd, &etcdserverpb.AuthUserAddRequest{Name: name, Password: password, Options: options})
 }
@@ -109,9 +109,8 @@ func (c *Client) RoleAdd(ctx context.Context, name string) (*AuthRoleAddResponse
 	return call[AuthRoleAddResponse](ctx, c, methodRoleAdd, &etcdserverpb.AuthRoleAddRequest{Name: name})
 }
 
-// RoleGrantPermission adds a permission for the keys from key up to rangeEnd, without rangeEnd. An
-// empty rangeEnd stands for key alone, and "\x00" for the end of all keys. For a prefix, use
-// PrefixEnd.
+// RoleGrantPermission adds a permission for the keys in the range [key, rangeEnd). An empty rangeEnd
+// stands for key alone, and "\x00" for the end of all keys. For a prefix, use PrefixEnd.
 func (c *Client) RoleGrantPermission(ctx context.Context, role, key, rangeEnd string, what PermissionType) (*AuthRoleGrantPermissionResponse, error) {
 	req := &etcdserverpb.AuthRoleGrantPermissionRequest{Name: role, Perm: &Permission{PermType: what, Key: []byte(key), RangeEnd: []byte(rangeEnd)}}
 	return call[AuthRoleGrantPermissionResponse](ctx, c, methodRoleGrantPermission, req)
@@ -127,8 +126,8 @@ func (c *Client) RoleList(ctx context.Context) (*AuthRoleListResponse, error) {
 	return call[AuthRoleListResponse](ctx, c, methodRoleList, &etcdserverpb.AuthRoleListRequest{})
 }
 
-// RoleRevokePermission removes a permission from a role. key and rangeEnd must be those of
-// RoleGrantPermission.
+// RoleRevokePermission removes a permission from a role. key and rangeEnd must be the values that were
+// passed to RoleGrantPermission.
 func (c *Client) RoleRevokePermission(ctx context.Context, role, key, rangeEnd string) (*AuthRoleRevokePermissionResponse, error) {
 	req := &etcdserverpb.AuthRoleRevokePermissionRequest{Role: role, Key: []byte(key), RangeEnd: []byte(rangeEnd)}
 	return call[AuthRoleRevokePermissionResponse](ctx, c, methodRoleRevokePermission, req)

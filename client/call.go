@@ -215,8 +215,8 @@ func (c *Client) repeat(ctx context.Context, m method, attempt func(token string
 	}
 }
 
-// mayRepeat reports whether a call that failed with err may be sent again. A missing connection
-// is not an error here, because gRPC waits for one.
+// mayRepeat reports whether a call that failed with err may be sent again. It need not handle a missing
+// connection, because gRPC waits for one instead of failing the call.
 func (c *Client) mayRepeat(ctx context.Context, m method, err error) bool {
 	switch {
 	case errors.Is(err, errs.NoLeader):

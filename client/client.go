@@ -51,8 +51,9 @@ type shared struct {
 	keeper  keeper
 }
 
-// New returns a client. If Config has a user, New logs in, within ctx and DialTimeout. Otherwise it
-// does not wait for a connection, so unreachable members are no error. See Reach.
+// New returns a client. If Config has a user, New logs in; ctx and DialTimeout bound the login.
+// Otherwise New does not wait for a connection, so it succeeds even if no member is reachable. See
+// Reach.
 func New(ctx context.Context, config Config) (*Client, error) {
 	if err := config.validate(); err != nil {
 		return nil, err

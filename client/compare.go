@@ -95,7 +95,7 @@ func (c Cmp) check() error {
 	return c.err
 }
 
-// WithRange returns the condition for all keys from its key up to end, without end.
+// WithRange returns the condition for all keys from its key up to, but not including, end.
 func (c Cmp) WithRange(end string) Cmp {
 	if c.message == nil {
 		return c

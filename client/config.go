@@ -21,19 +21,19 @@ const (
 // required.
 type Config struct {
 	// Endpoints are the addresses of the members: host:port, http://host:port, https://host:port,
-	// unix:///path or unixs:///path. The scheme decides whether TLS is used. Without a scheme, TLS
-	// is used if the field TLS is set. Either all endpoints use TLS, or none.
+	// unix:///path or unixs:///path. The scheme decides whether TLS is used. Without a scheme, TLS is
+	// used if the field TLS or GetTLS is set. Either all endpoints use TLS, or none.
 	Endpoints []string
 
 	// AutoSyncInterval is the time between two calls of Sync, which replaces Endpoints with those
 	// that the members publish. With 0 it is never called.
 	AutoSyncInterval time.Duration
 
-	// DialTimeout bounds one attempt to connect, and the login of New. The default is 20 s. Without
-	// a login New does not wait for a connection.
+	// DialTimeout bounds one attempt to connect, the login of New, and Reach. The default is 20 s.
+	// Without a login New does not wait for a connection.
 	DialTimeout time.Duration
-	// DialKeepAliveTime is the time after which a silent connection is pinged. The default 0
-	// disables pings. The least value is 10 s.
+	// DialKeepAliveTime is the time after which a silent connection is pinged. The default 0 disables
+	// pings. gRPC raises other values below 10 s to 10 s.
 	DialKeepAliveTime time.Duration
 	// DialKeepAliveTimeout is the time that the server has to answer a ping. The default is 20 s.
 	DialKeepAliveTimeout time.Duration
@@ -62,8 +62,7 @@ type Config struct {
 
 	// DialOptions are further options for grpc-go.
 	DialOptions []grpc.DialOption
-	// Logger gets a line for each repeated call and, at debug level, for each call. The default is
-	// no log.
+	// Logger gets a warning for each retry of a call and, at debug level, for each call. The default is no log.
 	Logger *zap.Logger
 }
 

@@ -128,8 +128,7 @@ func (d *directory) replace(all []endpoint) error {
 	return d.reportLocked()
 }
 
-// Endpoints returns the present endpoints: those of the Config, unless SetEndpoints or Sync has
-// replaced them.
+// Endpoints returns the current endpoints: those of the Config, unless SetEndpoints or Sync has replaced them.
 func (c *Client) Endpoints() []string { return c.members.texts() }
 
 // SetEndpoints replaces the endpoints. They must use TLS if and only if those of the Config do. Calls in
@@ -146,8 +145,8 @@ func (c *Client) SetEndpoints(endpoints ...string) error {
 }
 
 // Sync replaces the endpoints with the client URLs that the voting members of the cluster publish
-// (--advertise-client-urls). These must be reachable from here. Members that have not started yet
-// are left out.
+// (--advertise-client-urls). This client must be able to reach those URLs. Members that have not
+// started yet are left out.
 func (c *Client) Sync(ctx context.Context) error {
 	list, err := c.MemberList(ctx)
 	if err != nil {

@@ -17,8 +17,8 @@ func (a *answered) Error() string              { return a.row.Error() }
 func (a *answered) Unwrap() error              { return a.row }
 func (a *answered) GRPCStatus() *status.Status { return status.New(a.row.Code(), a.row.Error()) }
 
-// ended is the error of a call after the end of its context. It has the last error of the call,
-// if there was one.
+// ended is the error of a call that stopped because its context ended. It includes the text of the
+// call's last error, if there was one.
 type ended struct {
 	why  error // context.Canceled or context.DeadlineExceeded
 	last string

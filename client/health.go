@@ -25,7 +25,7 @@ const (
 	moveAfter = 2 * time.Second
 )
 
-// errSilentMember is the error of an attempt whose member fails a check. Reads are repeated then.
+// errSilentMember is the error of an attempt whose member fails a check. A read that fails with it is retried.
 var errSilentMember = status.Error(codes.Unavailable, "client: the member does not answer, or has no leader")
 
 // health is the client's record of the health of one endpoint.
@@ -63,8 +63,9 @@ func (h *health) moveStreams() {
 	}
 }
 
-// attempt is one try of a call at any endpoint. If the client has several endpoints, a member without a
-// leader refuses it, and the member is checked if there is no answer for a while.
+// attempt is one try of a call at any endpoint. If the client has several endpoints, the attempt
+// requires a leader unless the method is local, and the member is checked if it does not answer in time
+// (see patience).
 type attempt struct {
 	c      *Client
 	m      method
@@ -101,9 +102,9 @@ func (c *Client) try(ctx context.Context, m method) *attempt {
 	return a
 }
 
-// check probes the member of an unanswered call. If the member is unhealthy, check cancels a read, so that it can be
-// retried at another member. Otherwise check runs again when the call has waited twice as long, because a partitioned
-// member still reports a leader for an election timeout.
+// check probes the member of an unanswered call. If the member is unhealthy, check marks it doubtful and, if the call
+// is a read, cancels the attempt so that it can be retried at another member. Otherwise check runs again when the
+// call has waited twice as long, because a partitioned member still reports a leader for an election timeout.
 func (a *attempt) check() {
 	h := a.route.taken.Load()
 	well := h == nil || a.c.isWell(a.ctx, h, !a.m.local)
@@ -142,7 +143,7 @@ func (a *attempt) end(err error) error {
 // methodHealth is gRPC's health check. It needs no authentication.
 const methodHealth = "/grpc.health.v1.Health/Check"
 
-// isWell reports whether a member answers, and has a leader if leader is set.
+// isWell reports whether a member answers a health check. If leader is true, the member must also have a leader.
 func (c *Client) isWell(ctx context.Context, h *health, leader bool) bool {
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, routeKey{}, &route{only: h}), checkTimeout)
 	defer cancel()

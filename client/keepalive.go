@@ -19,8 +19,7 @@ import (
 )
 
 const (
-	// firstTTL is the assumed TTL of a lease before the first answer, unless
-	// WithGranted has the real one.
+	// firstTTL is the assumed TTL of a lease before the first answer, unless WithGranted supplies the real one.
 	firstTTL = 5 * time.Second
 	// keepAliveBuffer is the capacity of the channel that KeepAlive returns.
 	keepAliveBuffer = 16
@@ -47,8 +46,8 @@ type keeper struct {
 		takes   time.Duration // an upper estimate of the time that an answer takes
 	}
 	look chan struct{} // wakes routineKeep when a lease was added or removed
-	// asked has the member of the last answer, and those that were tried since. The next stream
-	// is opened at another one.
+	// asked has the member that answered last, and the members that were tried since. The next stream
+	// prefers a member outside this set.
 	asked members
 }
 
@@ -232,8 +231,8 @@ func (k *keeper) over() bool {
 	return true
 }
 
-// follow keeps leases alive over a new stream until that breaks, or until there are none. some
-// reports whether there was an answer.
+// follow keeps leases alive over a new stream until the stream breaks or no lease is left. The result
+// some reports whether the stream delivered any answer.
 //
 // Everything that may block on the stream has a goroutine of its own: opening it, sending and
 // receiving. Leases must expire in time, even if all of that blocks.
@@ -379,9 +378,9 @@ func (k *keeper) answered(res *LeaseKeepAliveResponse, now time.Time) {
 	}
 }
 
-// dropLate removes leases that have expired without an answer, and returns how many are left. silent means that
-// another member should be tried. It is set if a request is pending, and the stream has been silent for half of that
-// lease's remaining time and longer than answers usually take.
+// dropLate removes leases that have expired without an answer, and returns how many are left. The result silent
+// means that another member should be tried. It is set if a lease has a pending request and the stream has delivered
+// nothing for too long; see patientLocked.
 func (k *keeper) dropLate(now time.Time) (left int, silent bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -396,6 +395,8 @@ func (k *keeper) dropLate(now time.Time) (left int, silent bool) {
 }
 
 // patientLocked returns the time at which the stream counts as silent, for a lease with a pending request.
+// The wait starts at the request or at the last answer, whichever is later. It is the longest of: half the
+// time that the lease had left at the request, three times the estimated answer time, and leastPatience.
 func (k *keeper) patientLocked(one *kept) time.Time {
 	since := one.asked
 	if k.mu.heard.After(since) {

@@ -16,8 +16,8 @@ import (
 
 // Responses about keys. The caller may keep and change them.
 type (
-	// ResponseHeader is a part of every response. Revision is the revision of the cluster when the call was
-	// made.
+	// ResponseHeader is a part of every response. Revision is the revision of the member's store when it
+	// executed the call, including any change that the call made.
 	ResponseHeader = etcdserverpb.ResponseHeader
 	// KeyValue is a key with its Value. CreateRevision is the revision at which the key was created, and
 	// ModRevision that of its last write. Version counts its writes, beginning with 1 when it is created.
@@ -44,8 +44,8 @@ type OpResponse struct {
 	Txn    *TxnResponse
 }
 
-// Get returns a key, or a range of keys with WithPrefix, WithRange or WithFromKey. If there is no
-// key, the response has none, and the error is nil.
+// Get returns a key, or a range of keys with WithPrefix, WithRange or WithFromKey. If no key matches,
+// Kvs is empty and the error is nil.
 func (c *Client) Get(ctx context.Context, key string, options ...OpOption) (*GetResponse, error) {
 	res, err := c.Do(ctx, OpGet(key, options...))
 	return res.Get, err
@@ -150,10 +150,10 @@ func (c *Client) Compact(ctx context.Context, rev int64, options ...CompactOptio
 	return call[CompactResponse](ctx, c, methodCompact, req)
 }
 
-// GetStream is like Get, but returns the keys in parts, so a long list needs little memory. All
-// parts have the same revision. Only the last one has Header, More and Count. A sort order and
-// filters by revision are not allowed. The call begins with the loop over the sequence, and ends
-// with it. An error is the last element.
+// GetStream is like Get, but returns the keys in parts, so a long list needs little memory. All parts
+// have the same revision. Only the last one has Header, More and Count. A sort order and filters by
+// revision are not allowed. The call starts when the caller begins to iterate, and ends when the
+// iteration does. An error is the last element.
 func (c *Client) GetStream(ctx context.Context, key string, options ...OpOption) iter.Seq2[*GetResponse, error] {
 	return func(yield func(*GetResponse, error) bool) {
 		op := OpGet(key, options...)

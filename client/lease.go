@@ -48,8 +48,8 @@ func WithAttachedKeys() LeaseOption {
 	return func(r *etcdserverpb.LeaseTimeToLiveRequest) { r.Keys = true }
 }
 
-// TimeToLive returns the remaining time of a lease in seconds. If the lease does not exist, that is
-// -1, and the error is nil.
+// TimeToLive returns the remaining time of a lease in seconds. If the lease does not exist, TTL is -1
+// and the error is nil.
 func (c *Client) TimeToLive(ctx context.Context, id LeaseID, options ...LeaseOption) (*LeaseTimeToLiveResponse, error) {
 	req := &etcdserverpb.LeaseTimeToLiveRequest{ID: int64(id)}
 	for _, o := range options {
@@ -63,8 +63,8 @@ func (c *Client) Leases(ctx context.Context) (*LeaseLeasesResponse, error) {
 	return call[LeaseLeasesResponse](ctx, c, methodLeaseLeases, &etcdserverpb.LeaseLeasesRequest{})
 }
 
-// KeepAliveOnce renews a lease once. If a member does not answer within half a second, the
-// other members are tried, too. The error is errs.LeaseNotFound if the lease does not exist.
+// KeepAliveOnce renews a lease once. For each half second without an answer, it also tries one more
+// endpoint. The error is errs.LeaseNotFound if the lease does not exist.
 func (c *Client) KeepAliveOnce(ctx context.Context, id LeaseID) (*LeaseKeepAliveResponse, error) {
 	var res *LeaseKeepAliveResponse
 	err := c.repeat(ctx, methodLeaseKeepAlive, func(token string) (err error) {
@@ -141,8 +141,8 @@ func WithGranted(asked time.Time, seconds int64) KeepAliveOption {
 }
 
 // KeepAlive renews a lease three times in each TTL, even if connections and members are lost. The channel delivers the
-// responses; they are dropped while it is full. It is closed when ctx or the lease ends, when no renewal was answered
-// for the TTL, or when the user may not write all keys of the lease.
+// responses; they are dropped while it is full. It is closed when ctx or the lease ends, when a whole TTL passes
+// without an answered renewal, or when the user may not write all keys of the lease.
 func (c *Client) KeepAlive(ctx context.Context, id LeaseID, options ...KeepAliveOption) (<-chan *LeaseKeepAliveResponse, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, &ended{err, ""}

@@ -22,35 +22,35 @@ const (
 	// leasedFor is how long a cached value is used before it is read again. It bounds staleness after a write
 	// that bypasses Leasing.
 	leasedFor = 10 * time.Second
-	// contested is how long a key is not cached after another client has written it.
+	// contested is how long a key stays uncached after this client has lost its leasing key or failed to create it.
 	contested = 2 * time.Second
 	// revokeValue is what a writer puts into a leasing key to have its owner delete it.
 	revokeValue = "REVOKE"
 )
 
-// Leasing returns a client that keeps the values of keys that it reads, so that further reads need
-// no request. release gives all keys back, which lets other clients write them at once; the client
-// still works, without a cache.
+// Leasing returns a client that keeps the values of keys that it reads, so that further reads need no
+// request. Calling release gives up all cached keys, so that other clients can write them without
+// waiting. The client then still works, without a cache.
 //
 //	cached, release := c.Leasing("leases/")
 //	defer release()
 //	res, err := cached.Get(ctx, "config/color") // a request
 //	res, err = cached.Get(ctx, "config/color")  // none
 //
-// For each cached key the client owns a key below prefix, its leasing key, with a lease. Before
-// another client writes the key, it has the owner drop the value and delete the leasing key. If the
+// For each cached key the client owns a key below prefix, its leasing key, with a lease. Before another
+// client writes the cached key, it asks the owner to drop the value and delete the leasing key. If the
 // owner does not answer, the write waits until the lease ends, at most 15 seconds. So a cache is for
 // keys that are read often and written seldom.
 //
-// Reads stay linearizable, if all clients that write the keys do so through Leasing with the same
-// prefix, or through "etcd grpc-proxy" with it as --experimental-leasing-prefix. Other writes are
-// seen up to ten seconds late. This also assumes that the clock of this machine does not stand still
-// while the program runs.
+// Reads stay linearizable as long as all clients that write the keys do so through Leasing with the same
+// prefix, or through "etcd grpc-proxy" with that prefix as --experimental-leasing-prefix. Other writes
+// are seen up to ten seconds late. These guarantees assume that the clock of this machine does not
+// stand still while the program runs.
 //
-// The cache answers reads of one existing key without a lease, at the present revision. The Header of
-// such an answer is that of the request that has read the value. All other calls go to the cluster.
-// With an empty prefix nothing is cached, because leasing keys would look like others.
-// Users need read and write permission for the leasing keys, too.
+// The cache answers single-key reads at the current revision, if the key exists and is not attached to
+// a lease. Such an answer has the Header of the response from which the value was cached. All other
+// calls go to the cluster. With an empty prefix nothing is cached, because leasing keys could not be
+// told from other keys. Users need read and write permission for the leasing keys, too.
 func (c *Client) Leasing(prefix string) (cached *Client, release func()) {
 	return c.leasing(prefix, leasingTTL)
 }
@@ -128,9 +128,9 @@ func (l *leasing) routineHold() {
 
 // hold creates a lease and keeps it until it is lost or ctx ends.
 //
-// The lease is renewed only while the watch is alive: a client that misses the revoke requests of writers
-// must lose its keys. A partitioned member also answers progress requests, so a response counts only if it
-// has at least the revision of the preceding renewal.
+// The lease is renewed only while the watch is alive: a client that may miss the revoke requests of
+// writers must lose its keys. A partitioned member also answers progress requests, so a response counts
+// only if it has at least the revision of the preceding renewal.
 func (l *leasing) hold(ctx context.Context) error {
 	began := time.Now()
 	grant, err := l.c.Grant(ctx, l.ttl)
@@ -254,7 +254,8 @@ func (l *leasing) take(ctx context.Context, id LeaseID, events []*Event) {
 	}
 }
 
-// drop removes a cached key whose leasing key was changed at a revision.
+// drop removes a cached key because its leasing key changed at revision. It ignores a change that is
+// not later than the creation of the leasing key that this client now owns.
 func (l *leasing) drop(key string, revision int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -263,7 +264,7 @@ func (l *leasing) drop(key string, revision int64) {
 	}
 }
 
-// leave removes a cached key, which is not cached again for a while.
+// leave removes a cached key, and keeps it from being cached again until pause has passed.
 func (l *leasing) leave(key string, one *leased, pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -293,7 +294,7 @@ func (l *leasing) guarded(ctx context.Context, txn *etcdserverpb.TxnRequest) (*T
 
 func (l *leasing) name(key []byte) []byte { return append([]byte(l.prefix), key...) }
 
-// created compares the creation revision of a key, or of all keys up to an end.
+// created returns the condition that key, or each key in [key, end) if end is set, was created at revision.
 func created(key, end []byte, revision int64) *etcdserverpb.Compare {
 	return &etcdserverpb.Compare{Key: key, RangeEnd: end, Target: etcdserverpb.Compare_CREATE, TargetUnion: &etcdserverpb.Compare_CreateRevision{CreateRevision: revision}}
 }
@@ -395,8 +396,8 @@ func copyOf(kv *KeyValue) *KeyValue {
 	return &mvccpb.KeyValue{Key: append([]byte(nil), kv.Key...), Value: append([]byte(nil), kv.Value...), CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Lease: kv.Lease}
 }
 
-// store keeps the value that was read, unless this client has written the key meanwhile. Others can do
-// so only after the leasing key is gone.
+// store keeps the value that was read, unless this client has written the key meanwhile. Other clients
+// can write it only after the leasing key is gone.
 func (l *leasing) store(key string, one *leased, writes int, asked time.Time, res *GetResponse) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -410,7 +411,7 @@ func (l *leasing) store(key string, one *leased, writes int, asked time.Time, re
 	}
 }
 
-// acquire reads a key, and creates its leasing key if it can be cached.
+// acquire reads a key, and creates its leasing key if the value can be cached.
 func (l *leasing) acquire(ctx context.Context, c *Client, one *leased, req *etcdserverpb.RangeRequest) (*GetResponse, error) {
 	name, asked := l.name(req.Key), time.Now()
 	exists := created(req.Key, nil, 0)

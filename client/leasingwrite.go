@@ -13,7 +13,7 @@ import (
 // span is a key that a write may change, or a range of keys if there is an end.
 type span struct{ key, end []byte }
 
-// written appends to all the spans that ops may write, including those of nested transactions.
+// written appends the spans that ops may write, including those of nested transactions, to the given slice.
 func written(ops []*etcdserverpb.RequestOp, all []span) []span {
 	for _, op := range ops {
 		switch op := op.Request.(type) {
@@ -45,7 +45,7 @@ func countOps(txn *etcdserverpb.TxnRequest) int {
 	return inner + max(len(txn.GetCompare()), len(txn.GetSuccess()), len(txn.GetFailure()))
 }
 
-// merged returns all, or a single covering span if len(all) exceeds most.
+// merged returns the spans unchanged if len(all) <= most, and otherwise a single span that covers them.
 func merged(all []span, most int) []span {
 	if len(all) <= max(most, 1) {
 		return all
@@ -100,7 +100,7 @@ func (l *leasing) txn(ctx context.Context, c *Client, req *etcdserverpb.TxnReque
 }
 
 // write executes an operation on the condition that no other client caches a key that it may change. If
-// one does, it has to give up the key first.
+// another client does, write makes it give up the key and tries again.
 func (l *leasing) write(ctx context.Context, c *Client, op *etcdserverpb.RequestOp) (*ResponseHeader, *etcdserverpb.ResponseOp, error) {
 	spans := merged(written([]*etcdserverpb.RequestOp{op}, nil), maxOps-countOps(op.GetRequestTxn()))
 	for {
@@ -230,7 +230,8 @@ func (l *leasing) revoke(ctx context.Context, c *Client, res *TxnResponse) error
 	return nil
 }
 
-// awaitDelete returns when a key has been deleted after a revision.
+// awaitDelete blocks until key is deleted after revision. It also returns nil if the history after
+// revision has been compacted.
 func awaitDelete(ctx context.Context, c *Client, key string, revision int64) error {
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()

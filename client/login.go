@@ -56,8 +56,8 @@ func (l *login) set(token string) {
 	l.mu.token = token
 }
 
-// logIn replaces the token with which a call was refused, unless another call has done so
-// already. Without authentication no token is needed.
+// logIn replaces the token with which a call was refused, unless another call has done so already. If
+// the cluster has authentication disabled, logIn clears the token and returns nil.
 func (c *Client) logIn(ctx context.Context, refused string) error {
 	select {
 	case c.auth.renewing <- struct{}{}:

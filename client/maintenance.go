@@ -60,8 +60,8 @@ func (c *Client) MoveLeader(ctx context.Context, to uint64) (*MoveLeaderResponse
 	return call[MoveLeaderResponse](ctx, c, methodMoveLeader, &etcdserverpb.MoveLeaderRequest{TargetID: to})
 }
 
-// DowngradeValidate checks whether the cluster can be downgraded to a version, such as "3.6". It
-// must be the minor version before the present one.
+// DowngradeValidate checks whether the cluster can be downgraded to a version, such as "3.6". The
+// version must be one minor version below the cluster's.
 func (c *Client) DowngradeValidate(ctx context.Context, version string) (*DowngradeResponse, error) {
 	req := &etcdserverpb.DowngradeRequest{Action: etcdserverpb.DowngradeRequest_VALIDATE, Version: version}
 	return call[DowngradeResponse](ctx, c, methodDowngradeValidate, req)

@@ -7,18 +7,19 @@ import (
 	"etcd.alt/api/mvccpb"
 )
 
-// Namespace returns a client whose keys all begin with prefix. The prefix appears neither in its
-// requests nor in its results:
+// Namespace returns a client whose keys all begin with prefix. The client adds the prefix to the keys
+// of requests, and removes it from the keys of results:
 //
 //	app := c.Namespace("app/")
 //	_, err := app.Put(ctx, "color", "red") // writes app/color
 //
 // This holds for keys, ranges, transactions, watches, the keys of leases, and for locks and elections
 // over the client. It does not hold for permissions of roles, snapshots and hashes. A range to the end of
-// all keys ends with the namespace.
+// all keys stops at the end of the namespace.
 //
-// A namespace is a convention among clients, and no protection: for that, give each user a role with
-// permissions for its prefix. The client shares connections with c, and Close of either closes both.
+// A namespace is a convention among clients, not access control. To protect the keys, give each user a
+// role with permissions for its prefix. The client shares connections with c, and Close of either
+// closes both.
 func (c *Client) Namespace(prefix string) *Client {
 	n := *c
 	n.space += prefix

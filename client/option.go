@@ -33,13 +33,12 @@ func WithPrefix() OpOption { return flag(optPrefix) }
 // WithFromKey selects the key and all keys after it. An empty key stands for all keys.
 func WithFromKey() OpOption { return flag(optFromKey) }
 
-// WithRange selects the keys from the key up to end, without end.
+// WithRange selects the keys from the key up to, but not including, end.
 func WithRange(end string) OpOption {
 	return func(op *Op) { op.set, op.end = op.set|optRange, []byte(end) }
 }
 
-// WithRev reads the keys as they were at a revision; 0 stands for the present one. A watch begins
-// at this revision.
+// WithRev reads the keys as they were at a revision; 0 stands for the current one. A watch begins at this revision.
 func WithRev(rev int64) OpOption {
 	return func(op *Op) { op.set, op.rev = op.set|optRev, rev }
 }
@@ -93,15 +92,15 @@ func WithMaxCreateRev(rev int64) OpOption {
 // it with each event.
 func WithPrevKV() OpOption { return flag(optPrevKV) }
 
-// WithLease attaches the key to a lease. It is deleted when the lease ends.
+// WithLease attaches the key to a lease. The key is deleted when the lease ends.
 func WithLease(id LeaseID) OpOption {
 	return func(op *Op) { op.set, op.lease = op.set|optLease, id }
 }
 
-// WithIgnoreValue keeps the present value of the key.
+// WithIgnoreValue keeps the current value of the key.
 func WithIgnoreValue() OpOption { return flag(optIgnoreValue) }
 
-// WithIgnoreLease keeps the present lease of the key.
+// WithIgnoreLease keeps the current lease of the key.
 func WithIgnoreLease() OpOption { return flag(optIgnoreLease) }
 
 // WithProgressNotify makes a watch without events report its revision regularly. The server decides

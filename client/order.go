@@ -10,8 +10,8 @@ import (
 
 // Ordered returns a client whose reads never go back in time. Reads with WithSerializable are answered by
 // any member, and one may be behind another. The client compares the revision of each answer with the
-// highest one that it had before the call, also from writes and watches. If an answer is older, it asks
-// again, and so reaches the other members in turn, until ctx ends.
+// highest one that it had seen before the call, including in writes and watch events. If an answer is
+// older, the client asks again, and so reaches the other members in turn, until ctx ends.
 //
 // Reads without WithSerializable are always ordered. Responses of GetStream are not checked. The client
 // shares connections with c, but tracks its own highest revision. Close of either closes both.

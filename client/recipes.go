@@ -54,8 +54,8 @@ func (r recipes) Txn(ctx context.Context, req *etcdserverpb.TxnRequest) (*etcdse
 	return res, nil
 }
 
-// mayArrive reports whether a request that failed with err may still be applied: there was no
-// answer, or the answer does not exclude it.
+// mayArrive reports whether a request that failed with err may still be applied: there was no answer,
+// or the answer does not rule that out.
 func mayArrive(err error) bool {
 	if errors.Is(err, errs.NoLeader) || errors.Is(err, errs.ProposalDropped) || errors.Is(err, errs.NotSupportedForLearner) {
 		return false

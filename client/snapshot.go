@@ -14,9 +14,9 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// Snapshot is the data of a member as a file, which ends with the SHA-256 of its contents in 32
-// bytes. It implements io.ReadCloser, and must be used by one goroutine at a time. Read returns
-// io.EOF only if the file is complete and has the right hash.
+// Snapshot is the data of a member as a file. The last 32 bytes of the file are the SHA-256 of the
+// preceding bytes. It implements io.ReadCloser, and must be used by one goroutine at a time. Read
+// returns io.EOF only if the file is complete and has the right hash.
 type Snapshot struct {
 	// Version is the version of the data. It is empty if the member does not send it.
 	Version string

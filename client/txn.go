@@ -25,21 +25,21 @@ type Txn struct {
 // Txn returns a new transaction.
 func (c *Client) Txn() *Txn { return &Txn{client: c, op: Op{kind: kindTxn}} }
 
-// If sets the conditions. Then is executed if all of them are true, also if there are none.
+// If sets the conditions. The operations passed to Then run if all conditions are true, or if there are none.
 func (t *Txn) If(compares ...Cmp) *Txn {
 	t.part(1, "If")
 	t.op.compares = append(t.op.compares, compares...)
 	return t
 }
 
-// Then sets the operations for the case that all conditions are true.
+// Then sets the operations that run if all conditions are true.
 func (t *Txn) Then(ops ...Op) *Txn {
 	t.part(2, "Then")
 	t.op.success = append(t.op.success, ops...)
 	return t
 }
 
-// Else sets the operations for the other case.
+// Else sets the operations that run if any condition is false.
 func (t *Txn) Else(ops ...Op) *Txn {
 	t.part(3, "Else")
 	t.op.failure = append(t.op.failure, ops...)

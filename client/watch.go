@@ -19,8 +19,8 @@ const (
 	EventDelete = mvccpb.Event_DELETE
 )
 
-// WatchResponse has the next events of a watch, in their order. It never has a part of a revision.
-// Responses without events report the progress or the end of the watch.
+// WatchResponse has the next events of a watch, in order. The events of one revision are never split
+// across responses. Responses without events report the progress or the end of the watch.
 type WatchResponse struct {
 	Header *ResponseHeader
 	Events []*Event
@@ -41,7 +41,7 @@ type WatchResponse struct {
 // Err returns why the watch has ended, and nil if it has not.
 func (r *WatchResponse) Err() error { return r.err }
 
-// IsProgressNotify reports whether the response only tells that all events up to the header's
+// IsProgressNotify reports whether the response only confirms that all events up to the header's
 // revision were delivered.
 func (r *WatchResponse) IsProgressNotify() bool {
 	return len(r.Events) == 0 && !r.Canceled && !r.Created && r.Header.GetRevision() != 0
@@ -57,9 +57,10 @@ type WatchChan <-chan WatchResponse
 // permission is missing, the last response is Canceled and has the error. When ctx ends, the channel
 // is closed.
 //
-// The watches of a client share a few streams. Only the cancellation and the outgoing metadata of
-// ctx reach the member. A watch that is not read does not delay others. The client buffers up to 256
-// KiB of events for it, and requests the rest when they have been read.
+// Watches with the same outgoing metadata share a stream, up to 1,000 watches per stream. Only the
+// cancellation and the outgoing metadata of ctx reach the member. A watch that is not read does not
+// delay others. The client buffers up to 256 KiB of events for it, and requests later events once the
+// buffered ones have been read.
 func (c *Client) Watch(ctx context.Context, key string, options ...OpOption) WatchChan {
 	op := newOp(kindWatch, key, options)
 	if op.err != nil {

@@ -9,7 +9,7 @@ import (
 // maxUnread is how many bytes of responses the client keeps for a watch that is not read.
 const maxUnread = 256 << 10
 
-// watcher is one watch. ended and the fields below it are guarded by watches.mu.
+// watcher is one watch. Its fields below out are guarded by watches.mu.
 type watcher struct {
 	c       *Client
 	ctx     context.Context

@@ -101,13 +101,13 @@ func (s *watchStream) addLocked(w *watcher) {
 	s.openLocked(w)
 }
 
-// openLocked has the member create a watch.
+// openLocked queues the request that creates w at the member.
 func (s *watchStream) openLocked(w *watcher) {
 	s.creates = append(s.creates, w)
 	s.wakeSender()
 }
 
-// closeLocked has the member cancel a watch.
+// closeLocked queues the request that cancels w at the member, if w is open.
 func (s *watchStream) closeLocked(w *watcher) {
 	if s.byID[w.id] == w {
 		delete(s.byID, w.id)
@@ -140,7 +140,8 @@ func (s *watchStream) endLocked() {
 	(*all)[s.key] = left
 }
 
-// routineWatch ends when there are no watches left, or none may continue.
+// routineWatch runs the watches, and reopens the gRPC stream after a failure. It returns when no watch
+// is left, or after a permanent error.
 func (s *watchStream) routineWatch() {
 	pause, logins, leaderless := firstPause, 0, false
 	for {
@@ -210,7 +211,7 @@ const leaderlessTime = 10 * time.Second
 //
 // A partitioned member delivers no events. With several endpoints the stream therefore requires a leader, so that
 // such a member ends it. leaderless lifts that requirement when no member has had a leader for a while. The stream
-// then delivers at least past events.
+// can then at least deliver past events.
 func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, err error) {
 	var r route
 	ctx, cancel := context.WithCancel(context.WithValue(s.ctx, routeKey{}, &r))

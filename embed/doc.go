@@ -6,8 +6,8 @@
 //	defer c.Close()
 //	_, err = c.Put(ctx, "key", "value")
 //
-// By default a member opens no port: only clients of NewClient reach it, over memory. To serve
-// other programs, set its flags or give it listeners:
+// By default a member opens no port: only clients from NewClient reach it, over in-memory connections.
+// To serve other programs, set its flags or give it listeners:
 //
 //	embed.Config{Dir: dir, Flags: []string{
 //		"--listen-client-urls=http://127.0.0.1:2379",
@@ -25,12 +25,12 @@
 // failed, was removed from the cluster, or was closed; Err returns the reason in the first two
 // cases. Calls of a client from NewClient wait until the member is ready.
 //
-// Close lets running calls end, and returns when the data directory is closed. Each member needs a
+// Close lets running calls finish, and returns when the data directory is closed. Each member needs a
 // directory of its own. After a crash of the program, the next Start continues with all acknowledged
 // writes.
 //
 // # Several members
 //
-// One program can run several members, also of one cluster. Members of a cluster talk over TCP, so
+// One program can run several members, even of the same cluster. Members of a cluster talk over TCP, so
 // each needs a peer URL. The example starts three members.
 package embed

@@ -45,11 +45,11 @@ type Config struct {
 // memory is the URL of the listener for clients of NewClient.
 var memory = url.URL{Scheme: "unix", Host: "in-process"}
 
-// memoryBuffer is the size of the buffer for each direction of a connection over memory.
+// memoryBuffer is the size of the buffer for each direction of an in-memory connection.
 const memoryBuffer = 256 << 10
 
-// settings returns the server's configuration and warnings about it. A member started with it closes
-// all listeners.
+// settings returns the server's configuration and warnings about it. A member that is started with this
+// configuration closes all listeners.
 func (c *Config) settings(inside net.Listener) (*server.Config, []string, error) {
 	s, warnings, err := server.Parse(c.Flags, nil, io.Discard)
 	if err != nil {
@@ -192,8 +192,7 @@ func (m *Member) Err() error {
 // ErrClosed is returned by WaitReady if the member was closed.
 var ErrClosed = errors.New("embed: the member was closed")
 
-// WaitReady blocks until the member serves clients. It returns an error if the member ends before
-// that, or if ctx does.
+// WaitReady blocks until the member serves clients. It returns an error if the member or ctx ends first.
 func (m *Member) WaitReady(ctx context.Context) error {
 	select {
 	case <-m.ready:
@@ -208,9 +207,9 @@ func (m *Member) WaitReady(ctx context.Context) error {
 	}
 }
 
-// NewClient returns a client that reaches this member over memory. The endpoints and TLS settings of
-// config are ignored; all other fields are optional. The caller closes the client before the member.
-// Calls that name an endpoint, such as Status, go to that endpoint.
+// NewClient returns a client that reaches this member over an in-memory connection. The endpoints and
+// TLS settings of config are ignored; all other fields are optional. The caller closes the client
+// before the member. Calls that name an endpoint, such as Status, go to that endpoint.
 func (m *Member) NewClient(ctx context.Context, config client.Config) (*client.Client, error) {
 	config.Endpoints, config.TLS, config.GetTLS = []string{memory.String()}, nil, nil
 	config.DialOptions = append(config.DialOptions[:len(config.DialOptions):len(config.DialOptions)],

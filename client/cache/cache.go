@@ -1,4 +1,4 @@
-// Package cache keeps a copy of all keys with a prefix in memory, and a watch keeps it current.
+// Package cache keeps a copy of all keys with a prefix in memory, and updates it from a watch.
 //
 //	settings, err := cache.New(ctx, c, "settings/")
 //	defer settings.Close()
@@ -10,15 +10,16 @@
 // # Guarantees
 //
 //   - A View has exactly the keys and values that the cluster had at its revision.
-//   - The revision of View never decreases, also when connections or members are lost.
-//   - View may be behind the cluster. After a write, Wait with the revision of its response returns a View
-//     that has the write. Latest returns a View that has all writes that any client had finished before.
+//   - The revision of Cache.View never decreases, even if connections or members are lost.
+//   - Cache.View may be behind the cluster. To get a View that includes a write, pass the revision of the
+//     write's response to Wait. Latest returns a View that includes all writes that any client finished
+//     before the call.
 //
-// A View does not tell whether the cache is connected. Without a connection it becomes older and older,
-// and Latest blocks. Wait and Latest need members of etcd 3.5.8 or later.
+// A View does not show whether the cache is connected. Without a connection the cache falls further and
+// further behind, and Latest blocks. Wait and Latest need members of etcd 3.5.8 or later.
 //
-// The copy takes memory for all keys and values. Views that are kept also keep the values that have been
-// replaced since.
+// The copy takes memory for all keys and values. A View that is still referenced also keeps its values
+// in memory after they have been replaced in the cache.
 package cache
 
 import (
@@ -43,7 +44,7 @@ var ErrClosed = errors.New("cache: closed")
 
 type tree = btree.Map[string, *client.KeyValue]
 
-// View is the state of a cache at one revision. It is for concurrent use.
+// View is the state of a cache at one revision. It is safe for concurrent use.
 type View struct {
 	revision int64
 	keys     *tree // is never changed
@@ -55,17 +56,17 @@ func (v *View) Revision() int64 { return v.revision }
 // Len returns the number of keys.
 func (v *View) Len() int { return v.keys.Len() }
 
-// Get returns a key with its value and revisions. They must not be changed.
+// Get returns a key with its value and revisions. The caller must not modify the result.
 func (v *View) Get(key string) (*client.KeyValue, bool) { return v.keys.Get(key) }
 
-// Prefix returns all keys that begin with prefix, in their order. They must not be changed.
+// Prefix returns all keys that begin with prefix, in key order. The caller must not modify them.
 func (v *View) Prefix(prefix string) iter.Seq[*client.KeyValue] {
 	return func(yield func(*client.KeyValue) bool) {
 		v.keys.Ascend(prefix, func(key string, kv *client.KeyValue) bool { return strings.HasPrefix(key, prefix) && yield(kv) })
 	}
 }
 
-// Cache is a copy of all keys with a prefix. It is for concurrent use.
+// Cache is a copy of all keys with a prefix. It is safe for concurrent use.
 type Cache struct {
 	client *client.Client
 	prefix string
@@ -101,8 +102,8 @@ func (k *Cache) View() *View { return k.view.Load() }
 // progressPause is the time between two progress requests of Wait.
 const progressPause = 100 * time.Millisecond
 
-// Wait blocks until the cache has a revision, and returns a view of that revision or a later one. It returns
-// an error if ctx or the cache ends before.
+// Wait blocks until the cache has reached revision, and returns a view of that revision or a later one. It
+// returns an error if ctx or the cache ends first.
 func (k *Cache) Wait(ctx context.Context, revision int64) (*View, error) {
 	var again *time.Ticker
 	for {
@@ -111,7 +112,7 @@ func (k *Cache) Wait(ctx context.Context, revision int64) (*View, error) {
 			return v, nil
 		}
 		if again == nil {
-			// The revision may belong to a key outside the prefix. The watch does not report that by itself.
+			// The revision may belong to a key outside the prefix. The watch reports such a revision only on request.
 			k.client.RequestProgress()
 			again = time.NewTicker(progressPause)
 			defer again.Stop()

@@ -49,7 +49,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	return recipe.AwaitEmpty(ctx, b.s.client.Recipes(nil), []byte(b.name))
 }
 
-// join writes the session's key for a name, and counts a user of it.
+// join writes the session's key for a name, and counts the caller as a user of that key.
 func (s *Session) join(ctx context.Context, name string) (created int64, err error) {
 	s.use(name)
 	created, err = recipe.Join(ctx, s.queueing(name), s.ticket(name, ""))
@@ -75,8 +75,7 @@ func (s *Session) part(ctx context.Context, name string) error {
 // used by one goroutine at a time, and each session may have one DoubleBarrier of a name.
 //
 //   - If a session ends before all have entered, it does not count. The others wait for another session.
-//   - If a session ends later, it counts as one that has left. So a process cannot rely on the others to be
-//     still at work.
+//   - If a session ends later, it counts as having left. So a process cannot assume that the others are still working.
 //   - If more sessions use the barrier than it was made for, a late one may enter alone.
 //
 // After Leave the barrier can be used again.
@@ -120,7 +119,8 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64
 	}
 	if found := res.Responses[0].GetResponseRange().Kvs; len(found) > 0 {
 		round := found[0].CreateRevision
-		// If all participants joined after ready was created, it is left over from sessions that ended without Leave.
+		// If all participants joined after b.ready was created, that key is left over from sessions that ended
+		// without Leave.
 		over, err := c.Txn().
 			If(client.Compare(client.CreateRevision(b.ready), "=", round), client.Compare(client.CreateRevision(b.members+"/"), ">", round).WithPrefix()).
 			Then(client.OpDelete(b.ready)).Commit(ctx)

@@ -7,8 +7,8 @@
 //	defer m.Unlock(ctx)
 //
 // A Session is a lease that is kept alive. Its locks, leaderships and barriers are attached to the
-// lease. If the process stops, or is cut off for longer than the TTL, they are released. A
-// session has one key for each name, so all its locks and elections of one name are the same.
+// lease. If the process stops, or is cut off for longer than the TTL, they are released. A session has
+// one key for each name, so all its locks and elections with the same name share that key.
 //
 // A process may lose a lock without noticing, for example after a long pause. Pass the lock's
 // Revision (a fencing token) to the guarded resource, and have the resource reject lower
@@ -22,7 +22,7 @@
 //   - Barrier: Wait returns when no session holds the barrier.
 //   - DoubleBarrier: a number of sessions begin together, and end together.
 //   - Queue, PriorityQueue: each item is delivered to one consumer.
-//   - NewSTM: reads and writes of a function take effect at one moment, or not at all.
+//   - NewSTM: the reads and writes of a function take effect atomically, or not at all.
 //
 // Each of them tolerates lost connections and members. Their documentation says what they do not guarantee.
 package concurrency

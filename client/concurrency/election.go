@@ -38,9 +38,9 @@ func ResumeElection(s *Session, name, key string, rev int64) *Election {
 	return &Election{s: s, name: name, won: &recipe.Leadership{Name: []byte(name), Key: []byte(key), Revision: rev, Lease: int64(s.lease)}}
 }
 
-// Campaign blocks until the session leads, and proclaims value. Sessions are elected in the order
-// of their calls. If ctx ends, the session is no candidate any more. If Campaign fails and the
-// session leads already, it still leads, with its old value or the new one.
+// Campaign blocks until the session leads, and proclaims value. Sessions are elected in the order of
+// their calls. If ctx ends, the session stops being a candidate. A failed Campaign does not end a
+// leadership that the session already has, but the value may then be either the old one or the new one.
 func (e *Election) Campaign(ctx context.Context, value string) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -81,8 +81,9 @@ func (e *Election) Proclaim(ctx context.Context, value string) error {
 	return err
 }
 
-// Resign ends the leadership of the session, also for its other Elections with this name. The
-// next candidate leads then. It is no error if the session does not lead.
+// Resign ends the leadership of the session, including for its other Elections with this name. The next
+// candidate then becomes the leader. If this Election does not lead, Resign does nothing and returns
+// nil.
 func (e *Election) Resign(ctx context.Context) error {
 	if e.won == nil {
 		return nil
@@ -109,8 +110,8 @@ func (e *Election) resign(ctx context.Context) (*client.ResponseHeader, error) {
 	return recipe.Resign(ctx, kv, e.won)
 }
 
-// Leader returns the record of the present leader. Its value is the leader's value, its creation
-// revision a fencing token.
+// Leader returns the record of the current leader. Its Value is the proclaimed value, and its
+// CreateRevision is a fencing token.
 func (e *Election) Leader(ctx context.Context) (*client.KeyValue, error) {
 	kv, _, err := recipe.Leader(ctx, e.s.client.Recipes(nil), []byte(e.name))
 	return kv, err
@@ -159,5 +160,5 @@ func (e *Election) Rev() int64 {
 	return e.won.Revision
 }
 
-// Header returns the header of the last answer that has changed the election.
+// Header returns the response header of this Election's last successful Campaign, Proclaim or Resign.
 func (e *Election) Header() *client.ResponseHeader { return e.header }

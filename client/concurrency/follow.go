@@ -15,9 +15,9 @@ import (
 // retryPause is the time between two attempts while members are unavailable.
 const retryPause = 50 * time.Millisecond
 
-// follow calls try until it reports done. Between calls it waits for a change under prefix after
-// the revision that try returned. It also retries after an Unavailable error, so the writes of try
-// must be idempotent. It returns ErrSessionExpired if the session ends.
+// follow calls the function try until that returns done. Between calls it waits for a change under
+// prefix after the revision that try returned. It also retries after an Unavailable error, so the
+// writes of try must be idempotent. It returns ErrSessionExpired if the session ends.
 func (s *Session) follow(ctx context.Context, prefix string, try func(context.Context) (done bool, revision int64, err error)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

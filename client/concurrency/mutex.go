@@ -23,8 +23,8 @@ type Mutex struct {
 	s    *Session
 	name string
 	held *recipe.Ownership // nil if the lock is not held
-	// behind is the prefix of the keys that the lock waits for. If empty, it waits for the keys of
-	// name.
+	// behind is the prefix of the keys that the lock waits for. If behind is empty, the lock waits for
+	// the keys under its own name.
 	behind string
 }
 

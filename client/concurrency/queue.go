@@ -16,14 +16,14 @@ import (
 )
 
 // PriorityQueue is a queue whose items have priorities. The lowest number comes first, and items of one
-// priority come in the order in which they were added. It is for concurrent use.
+// priority come in the order in which they were added. It is safe for concurrent use.
 //
-// Each item is delivered to one caller of Dequeue, also if connections or members are lost. The item is
-// removed before that. So if a process dies while it works on an item, the item is lost. If work must not be
-// lost, keep a copy below another key until it is done.
+// Each item is delivered to one caller of Dequeue, even if connections or members are lost. The item is
+// removed before Dequeue returns it. So if a process dies while it works on an item, the item is lost. If
+// work must not be lost, keep a copy under another key until the work is done.
 //
-// Dequeue has the member sort the keys of all items of a priority. Use it for thousands of items,
-// not for millions.
+// Each Dequeue makes the member sort all items of the first priority. Use the queue for thousands of
+// items, not for millions.
 type PriorityQueue struct {
 	s      *Session
 	prefix string
@@ -84,7 +84,7 @@ func (q *PriorityQueue) first(ctx context.Context) (item *client.KeyValue, revis
 
 // take removes an item, and reports whether this call has done so. If the response is lost, it retries the
 // transaction, and q.mark shows whether an earlier attempt removed the item. Once started, take ignores the
-// end of ctx, since the item would be lost.
+// end of ctx, because giving up could lose the item; leaveTimeout bounds it instead.
 func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken bool, err error) {
 	q.mu.Lock() // all calls of take share the mark
 	defer q.mu.Unlock()

@@ -69,10 +69,9 @@ func (s *Session) queueing(name string) recipe.KV {
 	return s.client.Recipes(func() { s.sweep(name) })
 }
 
-// sweep starts to delete the session's key for a name whenever it appears without a user. It
-// is called if the outcome of a write is unknown: the write may still be applied for as long
-// as the lease exists. Keys of a lease that was passed to the session stay, since other
-// sessions may use them.
+// sweep starts to delete the session's key for a name whenever it appears without a user. It is called
+// if the outcome of a write is unknown: the write may still be applied for as long as the lease exists.
+// sweep does nothing if the lease came from WithLease, since other sessions may use its keys.
 func (s *Session) sweep(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,8 +119,8 @@ func (s *Session) sweepKeys(keys [][]byte) {
 	}
 }
 
-// lost reports whether the key that was created at a revision is known to be deleted. The lock or
-// leadership of that key is lost then.
+// lost reports whether key, as created at the given revision, is known to have been deleted. If so, the
+// lock or leadership that it stood for is lost.
 func (s *Session) lost(key []byte, created int64) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
@@ -132,8 +131,8 @@ func (s *Session) lost(key []byte, created int64) bool {
 // leaveTimeout bounds the requests that are made after a call was cancelled.
 const leaveTimeout = 5 * time.Second
 
-// unuse removes a user of the session's key for a name, and deletes the key if it was the
-// last one. The error means that the key may exist until the session ends.
+// unuse removes a user of the session's key for a name, and deletes the key if it was the last one. An
+// error means that the key may exist until the session ends.
 func (s *Session) unuse(name string) error {
 	if !s.forget(name) {
 		return nil
@@ -145,7 +144,8 @@ func (s *Session) unuse(name string) error {
 	return nil
 }
 
-// releaseKey calls abandon with a timeout of its own. If it fails, a background sweep retries.
+// releaseKey calls abandon with a timeout of its own. If that fails and the session granted its own
+// lease, a background sweep retries.
 func (s *Session) releaseKey(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
@@ -213,8 +213,8 @@ func NewSession(ctx context.Context, c *client.Client, options ...SessionOption)
 	return s, nil
 }
 
-// routineWait ends the session when its lease is lost or no longer kept alive. answers is closed
-// then.
+// routineWait ends the session when its lease is lost or no longer kept alive. The client signals both
+// by closing the channel answers.
 func (s *Session) routineWait(answers <-chan *client.LeaseKeepAliveResponse) {
 	for range answers {
 		// discard responses until the channel is closed

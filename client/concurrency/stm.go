@@ -13,14 +13,14 @@ import (
 // STM is software transactional memory: the view of the cluster that NewSTM passes to its apply
 // function. It belongs to the goroutine that runs the function.
 //
-// All reads are of one revision. The writes are made together, and only if no key that was read has
-// changed since. So transactions are strictly serializable.
+// All reads see the same revision. The writes are applied atomically, and only if no key that was read
+// has changed since that revision. So transactions are strictly serializable.
 //
 // If a read fails, Get and Rev do not return: they end the function by a panic, which NewSTM turns
 // into an error.
 type STM interface {
-	// Get returns the value of a key, also after a Put of this transaction. It returns "" if the
-	// key does not exist.
+	// Get returns the value of a key, taking this transaction's earlier Put and Del calls into account.
+	// It returns "" if the key does not exist.
 	Get(key string) string
 	// Rev returns the mod revision of a key before the transaction, or 0 if the key does not exist.
 	Rev(key string) int64
@@ -41,12 +41,13 @@ type STM interface {
 //		return nil
 //	})
 //
-// If another client has changed a key meanwhile, NewSTM runs apply again with the new values. So
-// apply must have no other effects. Its error ends the transaction without a write. The number of
-// keys is limited by the operations that a member accepts in a transaction (--max-txn-ops).
+// If a key that apply has read changes before the writes are committed, NewSTM runs apply again with
+// the new values. So apply must have no other effects. If apply returns an error, the transaction ends
+// without a write. The number of keys is limited by the operations that a member accepts in a
+// transaction (--max-txn-ops).
 //
-// If the answer to the commit is lost, NewSTM returns the error. The writes may have been made
-// then, and NewSTM does not repeat them.
+// If the answer to the commit is lost, NewSTM returns the error. The writes may still have been
+// applied, and NewSTM does not repeat them.
 func NewSTM(ctx context.Context, c *client.Client, apply func(STM) error) (*client.TxnResponse, error) {
 	for {
 		s := &memory{ctx: ctx, client: c, reads: map[string]*client.KeyValue{}, writes: map[string]write{}}
@@ -136,7 +137,7 @@ func (s *memory) Del(key string) {
 	s.writes[key] = write{op: client.OpDelete(key)}
 }
 
-// commit writes everything, unless a key has changed.
+// commit applies the writes, unless a key that was read has changed.
 func (s *memory) commit() (*client.TxnResponse, error) {
 	if len(s.writes) == 0 { // all reads are of one revision already
 		return &client.TxnResponse{Header: s.header, Succeeded: true}, nil

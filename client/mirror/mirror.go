@@ -27,12 +27,13 @@ type Syncer struct {
 }
 
 // NewSyncer returns a Syncer for all keys with a prefix, "" for all keys. revision is the revision of the
-// copy; 0 stands for the present one.
+// copy; 0 stands for the current one.
 func NewSyncer(c *client.Client, prefix string, revision int64) *Syncer {
 	return &Syncer{client: c, prefix: prefix, revision: revision}
 }
 
-// Revision returns the revision of the copy. If NewSyncer got 0, it is known after the first page of SyncBase.
+// Revision returns the revision of the copy. If 0 was passed to NewSyncer, Revision returns 0 until SyncBase
+// has read its first page.
 func (s *Syncer) Revision() int64 { return s.revision }
 
 // SyncBase returns all keys at the revision of the copy, in pages. An error is the last element. It is
@@ -65,8 +66,8 @@ func (s *Syncer) SyncBase(ctx context.Context) iter.Seq2[*client.GetResponse, er
 	}
 }
 
-// SyncUpdates watches all changes after the revision of the copy. If that is not known yet, because SyncBase has
-// read nothing, it begins with the next change.
+// SyncUpdates watches all changes after the revision of the copy. If that revision is not known yet, because
+// SyncBase has read nothing, the watch begins with the next change.
 func (s *Syncer) SyncUpdates(ctx context.Context) client.WatchChan {
 	options := []client.OpOption{client.WithPrefix()}
 	if s.revision > 0 {

@@ -14,8 +14,8 @@ import (
 type Endpoint struct {
 	// Addr is the address to connect to, such as host:port.
 	Addr string
-	// Metadata is any value that JSON can encode. After a read it has the types that package
-	// json gives to an any, for example map[string]any.
+	// Metadata is any value that JSON can encode. After a read it has the type that json.Unmarshal
+	// chooses for an interface value, for example map[string]any.
 	Metadata any
 }
 

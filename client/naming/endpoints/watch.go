@@ -66,7 +66,8 @@ func (w *watcher) note(u *Update) {
 	w.pending = append(slices.DeleteFunc(w.pending, func(old *Update) bool { return old.Key == u.Key }), u)
 }
 
-// routineWatch follows the changes from revision next on until the watch ends for good.
+// routineWatch follows the changes, starting at the given revision. After a compaction it lists the
+// endpoints again. Any other error ends it.
 func (w *watcher) routineWatch(ctx context.Context, next int64) {
 	defer close(w.out)
 	for {

@@ -60,7 +60,7 @@ type follower struct {
 	running sync.WaitGroup
 }
 
-// retryPause is the time before a watch that has failed begins anew.
+// retryPause is the time before a failed watch is restarted.
 const retryPause = time.Second
 
 func (r *follower) routineFollow(ctx context.Context) {
