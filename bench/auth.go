@@ -119,8 +119,7 @@ func extra(r results, id string) (spread, error) {
 	return at, nil
 }
 
-// signingKeys writes a pair of RSA keys of 1024 bits, and returns the flags of a member that
-// signs with them.
+// signingKeys writes a 1024-bit RSA key pair, and returns the flags that make a member sign tokens with it.
 func (b *suite) signingKeys() ([]string, error) {
 	key, err := rsa.GenerateKey(rand.Reader, 1024)
 	if err != nil {
@@ -317,8 +316,7 @@ func pace(ctx context.Context, rate int, lasts time.Duration, most int, do func(
 	wg.Wait()
 }
 
-// flood sends logins with a wrong password until stop is called. stop returns the number of
-// refused logins.
+// flood sends logins for users that do not exist until stop is called. stop returns the number of refused logins.
 func flood(ctx context.Context, s *server) (stop func() int64) {
 	ctx, cancel := context.WithCancel(ctx)
 	var refused atomic.Int64

@@ -22,8 +22,8 @@ func processCPU(pid int) (time.Duration, error) {
 	return parseStat(b)
 }
 
-// parseStat parses /proc/PID/stat. The name of the command, in parentheses, may contain
-// anything, so the fields are counted from its end.
+// parseStat parses /proc/PID/stat. The name of the command, in parentheses, may contain anything, so
+// the fields are counted from the last closing parenthesis.
 func parseStat(b []byte) (time.Duration, error) {
 	i := bytes.LastIndexByte(b, ')')
 	fields := strings.Fields(string(b[i+1:]))

@@ -22,8 +22,8 @@ const (
 	pathPut   = "/etcdserverpb.KV/Put"
 )
 
-// driver is a Go client with several connections. Each has several streams, with one call at a
-// time.
+// driver is a Go client with several connections. Each connection has several streams, and each stream
+// makes one call at a time.
 type driver struct {
 	conns   []*grpc.ClientConn
 	streams int

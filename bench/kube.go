@@ -79,8 +79,8 @@ func (o *objects) update(ctx context.Context, conn *grpc.ClientConn, turn, n int
 	return o.write(ctx, conn, i, n+1, known)
 }
 
-// write puts an object if its revision is the known one. If another call has changed it before,
-// write retries with the new revision.
+// write puts an object on the condition that its mod revision equals known. If another call has changed
+// the object first, write retries with the new revision.
 func (o *objects) write(ctx context.Context, conn *grpc.ClientConn, i, change int, known int64) error {
 	name := objectName(i)
 	for {

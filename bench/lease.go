@@ -107,8 +107,8 @@ func renew(stream grpc.ClientStream, id int64, rounds int) error {
 	return nil
 }
 
-// expiry lets 100,000 leases with a key each end at the same time, and measures the puts
-// meanwhile.
+// expiry lets 100,000 leases, each with one key, expire at the same time. It measures the longest put
+// during the expiry, and the time until all the keys are gone.
 func (b *suite) expiry(ctx context.Context, s *server) ([]figure, error) {
 	stall := figure{ID: leaseStall, Name: "100,000 leases with a key each end together: the longest put", Unit: "ms"}
 	gone := figure{ID: leaseGone, Name: "until the last of their keys is gone, from the end of their time on", Unit: "s"}
@@ -162,8 +162,8 @@ func (b *suite) expiry(ctx context.Context, s *server) ([]figure, error) {
 	return []figure{stall, gone}, nil
 }
 
-// longestPutUntil makes sequential puts until over returns true, and returns the duration of
-// the longest. It polls over concurrently with the puts.
+// longestPutUntil makes sequential puts until the callback over returns true, and returns the duration
+// of the longest put. The callback is polled concurrently with the puts.
 func (b *suite) longestPutUntil(ctx context.Context, s *server, over func() (bool, error)) (longest time.Duration, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -203,7 +203,7 @@ func (b *suite) longestPutUntil(ctx context.Context, s *server, over func() (boo
 	}
 }
 
-// renewAll renews leases over a few streams.
+// renewAll renews each lease once. It spreads the leases over conns connections, with one stream each.
 func renewAll(ctx context.Context, s *server, ids []int64) error {
 	d, err := dial(s.addr, conns, 1)
 	if err != nil {

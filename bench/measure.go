@@ -17,8 +17,8 @@ type load struct {
 	least            int // minimal number of requests in a sample
 }
 
-// runner makes n requests to a server. turn is the number of the round, so that a load over
-// many keys can use other keys in each.
+// runner makes n requests to a server. turn is the number of the round, so that a load over many keys
+// can use different keys in each round.
 type runner func(ctx context.Context, s *server, turn, n int) (sample, error)
 
 // meter takes samples.
@@ -29,8 +29,8 @@ type meter struct {
 	progress io.Writer
 }
 
-// row applies the load to every server in turn, several times. A server that fails is left out
-// from then on, and the row has the reason.
+// row applies the load to every server in turn, several times. A server that fails is skipped in the
+// remaining turns, and the row records the reason.
 func (m *meter) row(ctx context.Context, l load, servers []*server) row {
 	out := row{ID: l.id, Name: l.name, Client: l.client}
 	size := make([]int, len(servers))
@@ -93,8 +93,7 @@ func (m *meter) size(ctx context.Context, l load, s *server) (int, error) {
 	}
 }
 
-// scale returns the number of requests that use a little more than goal, if n requests used
-// cpu.
+// scale returns the number of requests that use 25% more CPU time than goal, given that n requests used cpu.
 func scale(n int, goal, cpu time.Duration) int {
 	return int(1.25 * float64(n) * float64(goal) / float64(max(cpu, tick)))
 }

@@ -107,7 +107,7 @@ func (b *suite) bodies(requests map[string]proto.Message) (map[string]string, er
 	return paths, nil
 }
 
-// oneKey measures calls for one key of 36 bytes with a value of 256.
+// oneKey measures calls for one key of 36 bytes with a value of 256 bytes.
 func (b *suite) oneKey(ctx context.Context) (results, error) {
 	name := bytes.Repeat([]byte("k"), 36)
 	body, err := b.bodies(map[string]proto.Message{
@@ -343,8 +343,7 @@ func (b *suite) recoveries(ctx context.Context, s *server, rounds int) figure {
 	})
 }
 
-// again stops the server with end and restarts it, rounds times. It returns f with the start-up
-// times.
+// again calls end to stop the server and then restarts it, rounds times. It returns f with the start-up times.
 func (b *suite) again(ctx context.Context, f figure, s *server, rounds int, end func() error) figure {
 	defer func() { b.note(f) }()
 	for range rounds {

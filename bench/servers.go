@@ -111,9 +111,9 @@ func newServer(dir string, k kind) (*server, error) {
 	return s, nil
 }
 
-// childAttr protects the children from the terminal's interrupt, because this process stops
-// them itself. If this process dies, the kernel kills them. The kernel watches the thread that
-// has created the child; Go's threads live as long as the process.
+// childAttr protects the children from the terminal's interrupt, because this process stops them
+// itself. If this process dies, the kernel kills them. The kernel does so when the thread that created
+// the child exits, but Go ends a thread only if a goroutine exits while locked to it.
 func childAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

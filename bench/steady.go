@@ -20,8 +20,9 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// A steady load has this many calls a second: four tenths update an object, four tenths read one, one tenth creates a
-// key, and one tenth deletes a key that was created ten seconds before. One call in two hundred lists a page instead.
+// A steady load makes steadyRate calls a second: four tenths update an object, four tenths read one, one tenth
+// creates a key, and one tenth deletes a key that was created ten seconds before. One call in steadyPage lists a
+// page instead of reading an object.
 const (
 	steadyRate = 1000
 	steadyPage = 200
@@ -201,7 +202,7 @@ func (s *server) resources() ([]float64, error) {
 	return []float64{megabytes(m.Resident), float64(len(files)), megabytes(disk)}, err
 }
 
-// syncs returns the durations of the log's syncs since the start.
+// syncs returns the histogram of the log's sync durations since the server started.
 func (s *server) syncs(ctx context.Context) (*dto.Histogram, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, clientURL(s.addr)+"/metrics", nil)
 	if err != nil {
@@ -224,8 +225,8 @@ func (s *server) syncs(ctx context.Context) (*dto.Histogram, error) {
 	return f.Metric[0].Histogram, nil
 }
 
-// quantile returns the upper bound of the bucket with the q-quantile. It counts only the observations made between the
-// scrapes before and after.
+// quantile returns the upper bound of the bucket that contains the q-quantile. It counts only the observations made
+// between the two scrapes.
 func quantile(before, after *dto.Histogram, q float64) float64 {
 	all := float64(after.GetSampleCount() - before.GetSampleCount())
 	for i, bucket := range after.Bucket {

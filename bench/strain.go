@@ -91,8 +91,9 @@ func background(ctx context.Context, s *server, rate int, do call) (stop func() 
 
 var errStopped = errors.New("stopped")
 
-// pages reads all keys in pages, at the revision of the first page, while other keys are added
-// and deleted. It compares the count of each page with that of the revision.
+// pages reads all keys in pages, at the revision of the first page, while other keys are added and
+// deleted. It checks that the Count of each page equals the number of keys still to be read at that
+// revision.
 func (b *suite) pages(ctx context.Context, s *server) (figure, error) {
 	f := figure{ID: pagesMany, Name: fmt.Sprintf("pages of %d at one revision, 3,000 creates and deletes a second, median", pageKeys), Unit: "ms"}
 	stop, err := background(ctx, s, 3000, func(ctx context.Context, conn *grpc.ClientConn, _, i int) error {
@@ -242,8 +243,8 @@ func (b *suite) parallelLists(ctx context.Context, s *server) (figure, error) {
 	return f, nil
 }
 
-// deaf compares the latency of other clients with and without a hundred clients that request
-// much and never read.
+// deaf compares the latency of other clients with and without a hundred clients that request long lists
+// and never read the responses.
 func (b *suite) deaf(ctx context.Context, s *server) (figure, error) {
 	f := figure{ID: deafClients, Name: "p99 of others beside 100 clients that never read, over that without them", Unit: "x"}
 	others := func(turn int) (time.Duration, error) {
@@ -301,8 +302,8 @@ func (b *suite) calm(ctx context.Context, s *server) error {
 	return nil
 }
 
-// deafen opens n connections that request a long list on each of fifty streams, open all
-// windows, and never read.
+// deafen opens n connections. Each opens its flow-control windows fully, requests 5,000 keys on each of
+// fifty streams, and never reads.
 func deafen(addr string, n int) (end func(), err error) {
 	body, err := frame(&etcdserverpb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Limit: 5000, Serializable: true})
 	if err != nil {

@@ -78,8 +78,8 @@ func watchStream(ctx context.Context, conn *grpc.ClientConn, keys [][]byte, opti
 	return stream, nil
 }
 
-// tellEvents is a runner that counts events as requests: it puts a key with a thousand watchers
-// until they have got n events.
+// tellEvents is a runner that counts events as requests: it puts a key with a thousand watchers until
+// they have received n events in total.
 func tellEvents(ctx context.Context, s *server, _, n int) (sample, error) {
 	const streams, watchers = 10, 100
 	puts := max(1, n/(streams*watchers))
@@ -128,8 +128,7 @@ func repeat(k []byte, n int) (all [][]byte) {
 	return all
 }
 
-// receiveEvents receives messages until this many watchers were created and this many events
-// delivered.
+// receiveEvents reads from the stream until it has received the given numbers of Created responses and of events.
 func receiveEvents(stream grpc.ClientStream, created, events int) error {
 	for created > 0 || events > 0 {
 		res := &etcdserverpb.WatchResponse{}
@@ -376,8 +375,8 @@ func (b *suite) tellTheDeaf(ctx context.Context, s *server, n int) (peak int64, 
 	return m.Peak - begun.Resident, x.P99, err
 }
 
-// watchDeaf opens n connections, each with a stream that watches a key and never opens its
-// window, and reads from none of them.
+// watchDeaf opens n connections, each with a stream that watches a key. It never reads from them or
+// sends a window update.
 func watchDeaf(addr string, n int, watched []byte) (end func(), err error) {
 	body, err := frame(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: &etcdserverpb.WatchCreateRequest{Key: watched}}})
 	if err != nil {

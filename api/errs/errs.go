@@ -20,8 +20,8 @@ type Error struct {
 // Name returns the name of the error's Go variable, such as "Compacted".
 func (e *Error) Name() string { return e.name }
 
-// Code returns the gRPC code. Some errors have the code Unknown although another one would fit,
-// because upstream's members return them so.
+// Code returns the gRPC code. Some errors have the code Unknown although another one would fit, because
+// upstream returns them with that code.
 func (e *Error) Code() codes.Code { return e.code }
 
 // Error returns the text.

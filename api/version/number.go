@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Number is the part of a version that members compare. Patch releases do not count.
+// Number is the part of a version that members compare. It leaves out the patch release.
 type Number struct{ Major, Minor int }
 
 // Parse reads "X.Y" or "X.Y.Z".

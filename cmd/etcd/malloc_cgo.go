@@ -6,11 +6,10 @@ package main
 // default glibc has an arena for each thread. Other threads cannot reuse the memory freed in
 // an arena, so the member's memory would grow from hour to hour.
 //
-// glibc maps allocations above a threshold separately, and returns them to the system when
-// they are freed. By default each such allocation raises the threshold, up to 32 MiB.
-// Memtables would then lie between blocks and fragment the heap. With a fixed threshold,
-// glibc would trim the free end of the heap each time, unless the trim threshold is set,
-// too.
+// glibc maps allocations above a threshold separately, and returns them to the system when they are
+// freed. By default, freeing such an allocation raises the threshold to its size, up to 32 MiB.
+// Memtables would then lie between blocks and fragment the heap. With a fixed threshold, glibc would
+// keep trimming the free end of the heap, so the trim threshold is raised, too.
 
 /*
 #include <malloc.h>

@@ -25,7 +25,7 @@ type auditedCall struct {
 	record audit.Record
 }
 
-// authenticatePath is the only method without access rules that is audited.
+// authenticatePath is the only method that is audited although it has no access rules.
 const authenticatePath = "/etcdserverpb.Auth/Authenticate"
 
 // beginAudit marks a call if the audit log records such calls.
@@ -49,7 +49,7 @@ func cachedAuthIn(mark any) *cachedAuth {
 	return nil
 }
 
-// cacheAuth stores the result of the access check with a call.
+// cacheAuth stores the result of the access check with a call. It does nothing for a stream that is not audited.
 func cacheAuth(a CallInfo, known *cachedAuth) {
 	m, ok := a.UserData().(*auditedCall)
 	if !ok {

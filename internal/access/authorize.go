@@ -101,10 +101,9 @@ func (g *Guard) authorizeUnary(required methods.Access, inline func(*rpc.Call)) 
 	}
 }
 
-// MaybeStale reports whether a request that was denied with err must be checked again after a
-// barrier. This member may not have applied the entry yet that creates the user, grants the
-// permission or disables authentication. caughtUp means that the check followed a barrier
-// already.
+// MaybeStale reports whether a request that was denied with err must be checked again after a barrier.
+// This member may not yet have applied the entry that creates the user, grants the permission or
+// disables authentication. caughtUp means that the check already ran after a barrier.
 func (g *Guard) MaybeStale(err error, caughtUp bool) bool {
 	if caughtUp || err == nil {
 		return false

@@ -35,8 +35,8 @@ type Config struct {
 	Audit *audit.Log
 	// Now is the clock for the lifetime of tokens. Nil means time.Now.
 	Now func() time.Time
-	// AfterBarrier calls do when this member has applied everything that was acknowledged
-	// before the call. It answers the call if that fails.
+	// AfterBarrier calls do when this member has applied everything that was acknowledged before the
+	// call. If the barrier fails, AfterBarrier answers the call with the error instead.
 	AfterBarrier func(c *rpc.Call, do func())
 	// Fail answers a call with an error, and Status converts an error for a stream.
 	Fail   func(*rpc.Call, error)

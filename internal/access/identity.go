@@ -38,8 +38,9 @@ type Credential struct {
 	// now is the arrival time of the call. It is zero for streams: their token is checked at
 	// the present time.
 	now time.Time
-	// lasting is the valid token of a call that may take longer than the token lives, such as a
-	// lock; nil for none. It remains valid after its expiry, but not after it is withdrawn.
+	// lasting is the valid token of a call that may take longer than the token lives, such as a lock;
+	// nil for none. For this call, the token remains valid after it expires, but not after it is
+	// withdrawn.
 	lasting *token.Token
 	// audited is the call's mark for the audit log; nil for none.
 	audited *auditedCall
@@ -110,8 +111,8 @@ const emptyToken = "-"
 // connState has the last token of a connection. NewConnState creates it.
 type connState struct{ last atomic.Pointer[cachedAuth] }
 
-// cachedAuth is a token that was valid in a view. It does not keep the view in memory: a
-// connection may be idle for long while there are many new views.
+// cachedAuth is a token that was valid in a view. It does not keep the view in memory: a connection may
+// stay idle long after the view has been replaced.
 type cachedAuth struct {
 	text    string
 	token   *token.Token
