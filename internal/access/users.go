@@ -10,15 +10,15 @@ import (
 )
 
 // Users forwards changes of users to the token provider, and to the watches that depend on
-// permissions. The state machine calls it, so it exists before the Guard.
+// permissions. The state machine calls it, so it has to be created before the Guard.
 type Users struct {
 	// Tokens issues and validates tokens. It is set once, before any entry is applied.
 	Tokens token.Provider
 
-	// now is the published auth state, or the one that is about to be published, so that no
-	// watch begins with older permissions.
+	// now is the newest auth state. It is set before that state is published, so that no watch
+	// begins with older permissions.
 	now atomic.Pointer[auth.View]
-	// Replayed is the index of the last entry in the log when the member started. It is set
+	// Replayed is the index of the last entry that the log had when the member started. It is set
 	// before any entry is applied. Logins up to that entry belong to calls that ended with the
 	// previous process.
 	Replayed uint64
@@ -68,7 +68,7 @@ func (u *Users) OnLogins(logins []machine.Login) {
 	u.Tokens.Applied(all)
 }
 
-// TokenLogin converts a login for the token provider. The token has the index of the entry
+// TokenLogin converts a login for the token provider. A simple token carries the index of the entry
 // before the login. A member recognizes the token once it has applied the login itself.
 func TokenLogin(l *machine.Login) token.Login {
 	return token.Login{User: l.User, Hash: l.Hash, Revision: l.Revision, Draft: l.Token, Index: l.Index - 1}

@@ -8,8 +8,8 @@ import (
 	"etcd.alt/internal/watch"
 )
 
-// WatchAuth checks the watchers of a stream whenever permissions change. Permissions may be
-// revoked while a watcher is being created, so the lock is held during both.
+// WatchAuth checks the watchers of a stream whenever permissions change. Permissions may be revoked
+// while a watcher is being created, so both the recheck and the creation hold mu.
 type WatchAuth struct {
 	g   *Guard
 	who Credential
@@ -43,9 +43,9 @@ func (st *WatchAuth) Close() {
 	u.mu.Unlock()
 }
 
-// Create creates a watcher if the caller may read its keys. If the caller may not, it returns
-// err. If the hub refuses the watcher, it returns refused; the hub has already sent the reason
-// to the client.
+// Create creates a watcher if the caller may read its keys. If the caller may not, the reason is in
+// err. If the hub rejects the watcher, the reason is in refused, and the hub has already sent it to
+// the client.
 func (st *WatchAuth) Create(r watch.Request) (refused, err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -65,8 +65,8 @@ func (st *WatchAuth) Create(r watch.Request) (refused, err error) {
 	return st.hub.Create(r), nil
 }
 
-// subjectLocked returns the user of the stream. It validates the token at the first check and
-// for each new watcher. Existing watchers outlive their token.
+// subjectLocked returns the user of the stream. It validates the token, and is called for each new
+// watcher, and by a recheck if the user is not known yet. Existing watchers outlive their token.
 func (st *WatchAuth) subjectLocked(users *auth.View) (auth.Subject, error) {
 	by, err := st.g.subjectOf(users, st.who, true)
 	if err != nil {

@@ -7,7 +7,8 @@
 //   - user: absent if authentication is disabled or the request has no user
 //   - address, rpc
 //   - keys: each has "key" and, for a range, "range_end". If they are not text, the
-//     names are "key_base64" and "range_end_base64".
+//     names are "key_base64" and "range_end_base64". If they were truncated, "key_length"
+//     and "range_end_length" have the original lengths.
 //   - more: the number of keys after the first hundred
 //   - lease
 //   - names: users and roles in the request

@@ -16,8 +16,8 @@ import (
 const (
 	// waiting is the number of records that may wait for the disk.
 	waiting = 8192
-	// flushEvery is how long a record may stay in memory, and the interval of checks whether
-	// the path still refers to the open file.
+	// flushEvery is the interval at which buffered records are written, and at which the log checks
+	// that the path still refers to the open file. It is also the timeout of a write to a pipe.
 	flushEvery = time.Second
 )
 
@@ -91,8 +91,8 @@ func (f timely) Write(b []byte) (int, error) {
 	return f.File.Write(b)
 }
 
-// Note writes a record soon. It never blocks: if too many records wait, it drops this one. The
-// log owns the record's slices from then on.
+// Note queues a record for writing. It never blocks: if the queue is full, it drops the record. The
+// log takes ownership of the record's slices.
 func (l *Log) Note(r Record) {
 	select {
 	case l.records <- r:
@@ -104,7 +104,7 @@ func (l *Log) Note(r Record) {
 // Dropped returns the number of records that were not written.
 func (l *Log) Dropped() uint64 { return l.dropped.Load() }
 
-// Close writes all waiting records. Note must not be called any more.
+// Close writes all waiting records. Note must not be called after Close.
 func (l *Log) Close() error {
 	l.once.Do(func() { close(l.stop) })
 	l.done.Wait()

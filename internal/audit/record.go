@@ -8,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// mostKeys limits the keys in a record, and longestKey the bytes of each. If all keys together
-// exceed mostBytes, the limit is shortKey, so that long keys do not hide later ones.
+// mostKeys limits the keys in a record, and longestKey the bytes of each. A range that would take
+// the total above mostBytes has its keys cut to shortKey bytes, so that long keys do not crowd out
+// later ones.
 const (
 	mostKeys   = 100
 	longestKey = 1 << 10
@@ -60,7 +61,7 @@ func (r *Record) AddKeys(key, end []byte) {
 	r.Keys = append(r.Keys, named)
 }
 
-// beginning truncates a key to the byte limit most. It does not split UTF-8 characters.
+// beginning truncates a key to a limit in bytes. It does not split UTF-8 characters.
 func beginning(key []byte, most int) string {
 	if len(key) <= most {
 		return string(key)

@@ -2,9 +2,9 @@
 // to the state machine. A View of it is immutable, so a request is checked in the same state
 // that answers it.
 //
-// The auth revision counts the changes. A replicated request carries the auth revision of the
-// View in which it was authorized. The state machine refuses a request for keys if the revision
-// is older than its own (View.Check). So no permission for keys can be revoked unnoticed between
-// the check and the effect. For changes of users and roles it only checks that the user has the
-// role root (View.CheckRoot), as upstream does.
+// The auth revision counts the changes. A replicated request carries the auth revision of the View
+// in which it was authorized. The state machine refuses a request for keys if that revision is
+// older than the current one (View.Check). So a request cannot take effect with a key permission
+// that was revoked after the check. For changes of users and roles, the state machine only checks
+// that the user has the role root (View.CheckRoot), as upstream does.
 package auth

@@ -54,7 +54,7 @@ func (r *Role) spans(right Right) []span {
 		for _, p := range r.Permissions {
 			s := spanOf(p.Key, p.RangeEnd)
 			if !s.open && bytes.Compare(s.begin, s.end) >= 0 {
-				continue // Upstream's 3.4 may store empty ranges.
+				continue // Upstream etcd 3.4 may store empty ranges.
 			}
 			// A permission type of a later version grants nothing.
 			if p.PermType == authpb.Permission_READ || p.PermType == authpb.Permission_READWRITE {
@@ -90,8 +90,8 @@ func unite(all []span) []span {
 	return slices.Clip(united)
 }
 
-// Equal reports whether both have the same unchanged roles. A nil Rights, which stands for an
-// unknown user, equals only nil.
+// Equal reports whether r and o consist of the same roles, none of which has changed in between. A
+// nil Rights, which stands for an unknown user, equals only nil.
 func (r *Rights) Equal(o *Rights) bool {
 	if r == o || r == nil || o == nil {
 		return r == o
@@ -185,14 +185,14 @@ func (r *Rights) farthest(right Right, key []byte) (far *span) {
 // sets caches the Rights of sets of roles in a view.
 type sets struct {
 	known sync.Map // by the names of the roles
-	// before is the cache of the previous view, as long as this view is the newest. If no role
-	// of a set has changed, its Rights are reused.
+	// before is the cache of the previous view. It is cleared when this view is no longer the
+	// newest. If no role of a set has changed, the Rights of that set are reused.
 	before atomic.Pointer[sets]
 }
 
 // of returns the Rights of some roles of a view.
 func (s *sets) of(names []string, v *View) *Rights {
-	key := strings.Join(names, "\x00") // names may contain zero bytes, so Equal also compares the roles
+	key := strings.Join(names, "\x00") // ambiguous if names contain zero bytes, so each hit is checked with Equal
 	r := &Rights{root: slices.Contains(names, Root)}
 	for _, name := range names {
 		if role, ok := v.roles.Get(name); ok {

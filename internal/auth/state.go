@@ -17,8 +17,8 @@ import (
 // firstRevision is the auth revision before the first change.
 const firstRevision = 1
 
-// ErrPlainPassword is returned for a password that the proposing member did not hash. It cannot
-// be hashed when it is applied, because each member would use a different salt.
+// ErrPlainPassword is returned for a password that the proposing member did not hash. The password
+// cannot be hashed when the entry is applied, because each member would use a different salt.
 var ErrPlainPassword = errors.New("auth: a password in the log that is not hashed, as members before version 3.6 write them")
 
 // State is the mutable set of users and roles. It belongs to the state machine. It writes each
@@ -238,7 +238,7 @@ func (s *State) GrantPermission(b *store.Batch, name string, p *authpb.Permissio
 	if !ok {
 		return errs.RoleNotFound
 	}
-	// The memory of the request is reused.
+	// Copy the range, because the memory of the request is reused.
 	given := &authpb.Permission{PermType: p.PermType, Key: bytes.Clone(p.Key), RangeEnd: bytes.Clone(p.RangeEnd)}
 	role := &Role{Name: old.Name, Permissions: slices.Clone(old.Permissions)}
 	i, has := role.find(p.Key, p.RangeEnd)
@@ -272,9 +272,9 @@ func (s *State) RevokePermission(b *store.Batch, name string, key, end []byte) e
 	return nil
 }
 
-// find returns the index of the permission for exactly this range, or the index for a new one:
-// after all with the same key. As with upstream, clients see permissions with the same key in
-// the order of their grants.
+// find returns the index of the permission for exactly this range, or else the index at which to
+// insert it: after all permissions with the same key. As with upstream, clients see permissions
+// with the same key in the order of their grants.
 func (r *Role) find(key, end []byte) (int, bool) {
 	i, _ := slices.BinarySearchFunc(r.Permissions, key, func(p *authpb.Permission, key []byte) int { return bytes.Compare(p.Key, key) })
 	for ; i < len(r.Permissions) && bytes.Equal(r.Permissions[i].Key, key); i++ {

@@ -22,7 +22,8 @@ func (a *activity) note() {
 	}
 }
 
-// recent reports whether there was a request since the last call, or shortly before now.
+// recent reports whether a request was noted since the previous call, or was seen by a call less
+// than 20 ms (recently) before now.
 func (a *activity) recent(now time.Time) bool {
 	if a.noted.Swap(false) {
 		a.seen.Store(new(now))

@@ -13,8 +13,8 @@ import (
 
 // This file computes bcrypt (Provos and Mazières, "A Future-Adaptable Password Scheme", USENIX
 // 1999) with a pause after each round. The bcrypt package of golang.org/x/crypto computes a hash
-// without a break: it cannot be cancelled, and while it runs the slowest reads take three times
-// as long. The results are the same.
+// without a break: it cannot be cancelled, and while it runs the slowest reads take three times as
+// long. Both implementations produce the same hashes.
 
 const (
 	saltBytes   = 16
@@ -54,8 +54,7 @@ func parse(hash []byte) (cost int, salt, digest []byte, ok bool) {
 	return cost, salt, hash[version+salted:], err == nil && len(salt) == saltBytes
 }
 
-// generate returns a new hash of a password. It calls pause after each round, and returns its
-// error.
+// generate returns a new hash of a password. It calls pause after each round, and stops if pause returns an error.
 func generate(password []byte, cost int, pause func() error) ([]byte, error) {
 	salt := make([]byte, saltBytes)
 	rand.Read(salt) // never fails
@@ -66,8 +65,8 @@ func generate(password []byte, cost int, pause func() error) ([]byte, error) {
 	return format(cost, salt, d), nil
 }
 
-// matches reports whether a hash is that of a password. It calls pause after each round, and
-// returns its error.
+// matches reports whether a hash is that of a password. It calls pause after each round, and stops
+// if pause returns an error.
 func matches(hash, password []byte, pause func() error) (bool, error) {
 	cost, salt, want, ok := parse(hash)
 	if !ok {

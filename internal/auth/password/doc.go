@@ -5,7 +5,7 @@
 //
 // # Terms
 //
-//   - Keeper: hashes and compares, a few passwords at a time. Other calls wait in its queue.
+//   - Keeper: hashes and compares up to Parallel passwords at a time. Other calls wait in its queue.
 //   - queue: the waiting calls. Addresses and users take turns.
 //   - round: a hash of cost 10 has 1,024 rounds of 50 microseconds. Between rounds the
 //     thread yields the CPU to other threads that wait for it.

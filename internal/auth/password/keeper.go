@@ -64,8 +64,8 @@ type Keeper struct {
 		sync.Mutex
 		queue    queue
 		running  int
-		suspects int  // running hashes for addresses that were refused
-		used     bool // a hash was computed lately
+		suspects int  // running hashes for addresses whose last comparison failed
+		used     bool // admit saw a running hash since lendProcessors last checked
 		raised   bool // lendProcessors runs
 	}
 	requests activity
@@ -139,8 +139,8 @@ func (k *Keeper) Compare(ctx context.Context, user, address string, lookup func(
 	return same, nil
 }
 
-// Options.Cost may be exceeded up to these costs. A hash of cost 15 takes two seconds, one of
-// cost 20 a minute, and one of cost 31 a day.
+// A hash may have a higher cost than Options.Cost, up to these limits. A hash of cost 15 takes two
+// seconds, one of cost 20 a minute, and one of cost 31 a day.
 const (
 	// foreignCost bounds the cost of a hash that a client has computed.
 	foreignCost = 15
@@ -153,15 +153,14 @@ const (
 // and does not cost too much.
 func (k *Keeper) Comparable(hash []byte) bool { return k.affordable(hash, foreignCost) }
 
-// affordable reports whether a hash is well formed and costs no more than most, or than
-// Options.Cost.
+// affordable reports whether a hash is well formed and its cost does not exceed max(most, Options.Cost).
 func (k *Keeper) affordable(hash []byte, most int) bool {
 	cost, _, _, ok := parse(hash)
 	return ok && cost <= max(most, k.options.Cost)
 }
 
-// GiveWay is called when the member handles reads or writes. For a moment, hashes then leave more of
-// the CPU to other threads. It is cheap, and never blocks.
+// GiveWay is called when the member handles reads or writes. For about 20 ms, hashes then leave more
+// of the CPU to other threads. It is cheap, and never blocks.
 func (k *Keeper) GiveWay() { k.requests.note() }
 
 // pause returns the function that is called after each round of a hash. It yields the CPU, and
@@ -177,7 +176,7 @@ func (k *Keeper) pause(ctx context.Context) func() error {
 	}
 }
 
-// acquire waits in the queue until the call may compute a hash. Without an error, release must follow.
+// acquire waits in the queue until the call may compute a hash. If it succeeds, the caller must call release.
 func (k *Keeper) acquire(ctx context.Context, user, address string) (*waiter, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -232,8 +231,9 @@ func (k *Keeper) release(w *waiter) {
 	k.admit()
 }
 
-// suspectShare divides Options.Parallel to give the hashes for refused addresses that run beside reads and
-// writes. So a flood of wrong passwords leaves most processors alone.
+// suspectShare limits the concurrent hashes for addresses whose last comparison failed. While the member
+// handles reads or writes, the limit is Options.Parallel/suspectShare, but at least one. So a flood of
+// wrong passwords leaves most processors free.
 const suspectShare = 4
 
 // admit lets calls of the queue compute, up to Parallel. k.mu is held.
@@ -258,8 +258,9 @@ func (k *Keeper) admit() {
 	}
 }
 
-// lendProcessors gives the Go scheduler the extra processors until no hash was computed for a
-// while, or until Close. Hashes do not wait for it.
+// lendProcessors adds the extra processors to the Go scheduler. It removes them after a whole
+// interval (see idle) without hashing, or at Close. Hashes do not wait for the processors to be
+// added.
 func (k *Keeper) lendProcessors() {
 	addProcessors(k.options.Parallel)
 	defer removeProcessors(k.options.Parallel)
@@ -289,8 +290,7 @@ func (k *Keeper) closed() bool {
 	}
 }
 
-// Close fails all calls with ErrClosed, also those that are made later. It may be called more
-// than once.
+// Close makes all pending and future calls fail with ErrClosed. It may be called more than once.
 func (k *Keeper) Close() {
 	k.mu.Lock()
 	if !k.closed() {

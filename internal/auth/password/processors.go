@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// idle is the time without a hash after which the Go scheduler gives its extra processors back.
-// Each change of their number stops all goroutines for a moment, and waits for the end of a
-// garbage collection.
+// idle is the interval at which lendProcessors checks for activity. It removes the extra processors
+// after a whole interval without hashing. The interval is long because each change of GOMAXPROCS
+// briefly stops all goroutines, and waits for a running garbage collection to end.
 const idle = 10 * time.Second
 
 // processors counts the hashes that may be computed at once in this process, and gives the Go
-// scheduler an extra processor for each. Without them a hash would keep a processor from all
-// other goroutines for milliseconds, and the runtime would poll the network less often. With
-// them the operating system shares the CPUs among the threads. The count belongs to the process
+// scheduler an extra processor for each. Without the extra processors, a hash would occupy one that
+// other goroutines need for milliseconds, and the runtime would poll the network less often. With
+// them, the operating system shares the CPUs among the threads. The count belongs to the process
 // because GOMAXPROCS does.
 var processors struct {
 	sync.Mutex

@@ -16,7 +16,8 @@ type queue struct {
 type group struct {
 	waiting int
 	turn    int // queue.clock when the group had its last turn, or was created
-	// refused is set for an address if its last comparison has failed. It ends with the group.
+	// refused is set for an address if its last comparison has failed. The flag is lost when no
+	// call from that address waits any more.
 	refused bool
 }
 
@@ -72,8 +73,8 @@ func (q *queue) compared(from string, refused bool) {
 	}
 }
 
-// pop removes and returns the next call, or nil if there is none. Unless suspects is set, it skips the calls
-// from addresses that were refused.
+// pop removes and returns the next call, or nil if there is none. If suspects is false, it skips the calls
+// from addresses whose last comparison failed.
 func (q *queue) pop(suspects bool) (next *waiter) {
 	for _, w := range q.waiters {
 		if (suspects || !w.address.refused) && (next == nil || w.before(next)) {
@@ -95,7 +96,7 @@ func (w *waiter) before(other *waiter) bool {
 	return w.turn() < other.turn() || w.turn() == other.turn() && w.pair.turn < other.pair.turn
 }
 
-// turn returns when the address or the user of a call had a turn, whichever was later.
+// turn returns the queue.clock of the last turn of the call's address or user, whichever is later.
 func (w *waiter) turn() int { return max(w.address.turn, w.name.turn) }
 
 // remove removes a call and reports whether it was there.
@@ -119,13 +120,13 @@ func leave[K comparable](groups map[K]*group, key K) {
 	}
 }
 
-// displaced returns the call that must leave so that a new one can enter, or nil if the new one
-// is refused. full means that the whole queue is full, not only the share of the address. The
-// first rule that matches selects the call:
+// displaced returns the call that must leave so that a new one can enter, or nil if the new one is
+// refused. The parameter full is true if the whole queue is full, not only the share of the
+// address. The first rule that matches selects the call:
 //
 //   - if full, one from an address with more calls than the new one's;
 //   - one from the same address, for a user with more calls from there;
-//   - if full, one for a user with more calls, if its address has as many as the new one's.
+//   - if full, one for a user with more calls, if its address has at least as many as the new one's.
 //
 // The new call is counted with its own address and user.
 func (q *queue) displaced(user, from string, full bool) *waiter {

@@ -16,7 +16,7 @@ const (
 	// logins on an otherwise idle machine.
 	rest = 150 * time.Microsecond
 	// mostAway limits the time that a hash leaves to other threads, as a multiple of its own
-	// running time. So it gets a quarter of a busy CPU.
+	// running time. So a hash gets a quarter of a busy CPU.
 	mostAway = 3
 )
 
@@ -25,9 +25,10 @@ type yields struct {
 	next time.Time // the hash keeps the CPU until then
 }
 
-// yield lets other threads that wait for this CPU run first, and rests if there was one. So reads and
-// writes do not wait behind each round of a hash. Without recent requests it does not rest: an idle
-// runtime sleeps for a millisecond at least, and the other thread is often another hash.
+// yield lets other threads that wait for this CPU run first, and sleeps briefly if one of them ran.
+// So reads and writes do not wait behind each round of a hash. Without recent requests it does not
+// sleep: in an idle runtime a sleep takes at least a millisecond, and the other thread is often
+// computing a hash, too.
 //
 // sched_yield is called through Syscall, which notifies the Go runtime: a stop-the-world pause
 // must not wait for a thread that has yielded.
@@ -35,8 +36,8 @@ type yields struct {
 // The threads of other programs run for milliseconds each. If the hash yielded after each of its
 // rounds of 50 microseconds, a login that competes with them would take seconds.
 //
-// A lower priority of the thread would let others run first, too. But it would hold up the whole
-// member then: on a busy machine a thread of the lowest priority does not run for up to a second.
+// Lowering the thread's priority would also let others run first, but could stall the whole member:
+// on a busy machine a thread of the lowest priority does not run for up to a second.
 func (y *yields) yield(requests *activity) {
 	began := time.Now()
 	if began.Before(y.next) {

@@ -59,7 +59,8 @@ type header struct {
 // into a struct.
 type object map[string]json.RawMessage
 
-// take decodes a member into v. It does not change v if the member is missing or null.
+// take decodes a member of the object into v, and returns false if that fails. A missing or null
+// member is no error, and leaves the zero value in v.
 func (o object) take(name string, v any) bool {
 	raw, ok := o[name]
 	return !ok || json.Unmarshal(raw, v) == nil

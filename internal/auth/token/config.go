@@ -27,7 +27,7 @@ type Config struct {
 	AnyRevision bool
 
 	text  string
-	older bool // the older flags were used, which have a name for each option
+	older bool // the Config comes from the older flags, in which each option is a flag of its own
 }
 
 const (

@@ -94,8 +94,9 @@ func (c *Config) loadSecret(option, path string) ([]byte, error) {
 	return secret, nil
 }
 
-// publicKind returns the kind of a public key or certificate, as PEM, DER or a line of OpenSSH,
-// or "" for other data. Anyone may know such a file, so it must not be used as a secret.
+// publicKind returns the kind of a public key or certificate, as PEM, DER or a line of OpenSSH, or
+// "" for other data. A public key or certificate may be known to anyone, so it must not be used as
+// a secret.
 func publicKind(data []byte) string {
 	const key, certificate = "PUBLIC KEY", "CERTIFICATE"
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {

@@ -10,9 +10,9 @@ import (
 // followInterval is the time between two checks of the key files.
 const followInterval = time.Second
 
-// routineFollow checks the files until Close. It runs independently of requests, for two
-// reasons: no request waits for a disk, and a removed key is not used once more after a long
-// time without requests.
+// routineFollow checks the files until Close. If requests triggered the check, they would have to
+// wait for the disk. If they triggered it without waiting, the first request after a long idle time
+// could still use a removed key.
 func (p *signed) routineFollow() {
 	tick := time.NewTicker(followInterval)
 	defer tick.Stop()

@@ -28,10 +28,10 @@ type jwk struct {
 	Y      string   `json:"y"`
 }
 
-// parseKeySet returns the keys of a set that verify signatures. ignored has the reason for each
-// key that is damaged or unknown (RFC 7517, section 5). Keys for other uses are ignored without
-// a reason. It is an error if no key is left. configured is the algorithm for RSA keys that
-// name none.
+// parseKeySet returns the keys of a set that verify signatures. Other keys are skipped (RFC 7517,
+// section 5). The result ignored has the reason for each malformed or unusable key. Keys for other
+// uses, or of an unsupported type or algorithm, are skipped silently. It is an error if no key is
+// left. The parameter configured is passed to defaultAlg for keys that name no algorithm.
 func parseKeySet(data []byte, configured string) (keys []key, ignored []string, err error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
@@ -62,7 +62,8 @@ func parseKeySet(data []byte, configured string) (keys []key, ignored []string, 
 	return keys, ignored, nil
 }
 
-// parseKey parses one key of a set. ok is false if the key is for another use.
+// parseKey parses one key of a set. ok is false, without an error, if the key is for another use or
+// has an unsupported type or algorithm.
 func parseKey(raw []byte, configured string) (k key, ok bool, err error) {
 	var j jwk
 	if err := json.Unmarshal(raw, &j); err != nil {

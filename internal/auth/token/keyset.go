@@ -54,8 +54,9 @@ func (s *keySet) mayVerify(h header) bool {
 	return slices.ContainsFunc(s.candidates(h), func(k bool) bool { return k })
 }
 
-// candidates marks the keys for a token with this header. A known kid selects its key. An
-// unknown kid can only belong to a key from a PEM file, which has no name.
+// candidates marks the keys for a token with this header. A known kid selects its key. An unknown
+// kid selects the keys without a name, such as those from PEM files. Without a kid, all keys are
+// candidates. In each case the key's algorithm must be that of the header.
 func (s *keySet) candidates(h header) []bool {
 	known := h.kid != "" && slices.ContainsFunc(s.keys, func(k key) bool { return k.answersTo(h.kid) })
 	may := make([]bool, len(s.keys))
@@ -92,7 +93,7 @@ func (s *keySet) keep(before *keySet) {
 	}
 }
 
-// end ends the era of the set, and those of the keys that are not in the next one.
+// end marks the era of the set as over, and also the era of each key that is not in the next set.
 func (s *keySet) end(next *keySet) {
 	s.era.over.Store(true)
 	for _, k := range s.keys {

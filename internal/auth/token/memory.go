@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Limits of the cache of valid tokens. A token needs a valid signature to get in, so they are
-// generous: 131,072 tokens and 64 MiB of text, in two halves.
+// Limits of the cache of valid tokens. Only tokens with a valid signature are cached, so the limits
+// are generous: 131,072 tokens and 64 MiB of text, in two halves.
 const (
 	memoryShards = 16
 	shardTokens  = 131_072 / memoryShards / 2

@@ -113,8 +113,8 @@ func (s *simple) remember(text string, t *Token, index uint64, now int64) {
 	s.mu.queue = append(s.mu.queue, queued{text, t, now + t.life})
 }
 
-// sweep removes the first token of the queue if it has expired. If a use has extended it, it is
-// queued again for another lifetime.
+// sweep removes the first token of the queue if it has expired. If a use has extended the token,
+// sweep queues it again for another lifetime.
 func (s *simple) sweep(now int64) {
 	q := s.pop()
 	if end := q.token.ends.Load(); now >= end && q.token.ends.CompareAndSwap(end, dropped) {

@@ -114,7 +114,7 @@ type Token struct {
 	begins int64        // start of validity; see era.nanos
 	ends   atomic.Int64 // end of validity, exclusive; see dropped
 	life   int64        // by how much each use extends the token; 0 for not at all
-	grain  int64        // added to life, so that few uses have to extend it
+	grain  int64        // added to each extension, so that most uses need not write ends
 
 	print       [16]byte // the fingerprint, if bound
 	bound       bool
@@ -165,8 +165,8 @@ func (t *Token) Good(now time.Time) bool {
 	}
 }
 
-// Withdrawn reports whether the token is invalid regardless of its expiry: its key was removed,
-// or authentication was switched off.
+// Withdrawn reports whether the token is invalid regardless of its expiry: the key of a JWT was
+// removed, or, for a simple token, authentication was switched off.
 func (t *Token) Withdrawn() bool { return t.key.over.Load() }
 
 // Account has the stored data of a user in one view.
