@@ -13,7 +13,7 @@ import (
 // retryPause is the time after which a failed write is tried again.
 const retryPause = 5 * time.Second
 
-// Archive runs a Writer on goroutines, which end with Close.
+// Archive runs a Writer on background goroutines until Close is called.
 type Archive struct {
 	*Writer
 	stop    chan struct{}

@@ -23,12 +23,13 @@ func (w *Writer) BaseDue() bool {
 	return true
 }
 
-// HasBase reports whether a base was begun after the last gap and has not failed. Once it is written, all
-// later states can be restored.
+// HasBase reports whether a base was begun after the last gap and has not failed. Once that base is
+// written, all later states can be restored.
 func (w *Writer) HasBase() bool { return w.Last() > 0 && !w.wantBase.Load() }
 
-// AddBase deletes the files that the retention no longer needs, and adds the present state to the archive.
-// If it fails, BaseDue reports true again after baseRetry. It ends early when stop is closed.
+// AddBase deletes the files that are not needed to cover the retention period, and adds the current state
+// to the archive. If it fails, BaseDue reports true again after baseRetry. It ends early when stop is
+// closed.
 func (w *Writer) AddBase(stop <-chan struct{}) error {
 	err := w.base(stop)
 	if err != nil {
@@ -58,7 +59,7 @@ func (w *Writer) base(stop <-chan struct{}) error {
 	return nil
 }
 
-// save writes a file that gets its name only when it is complete.
+// save writes a snapshot under a temporary name, and renames the file to path when it is complete.
 func (w *Writer) save(s Snapshot, path string, stop <-chan struct{}) error {
 	f, err := w.o.FS.Create(path+partSuffix, vfs.WriteCategoryUnspecified)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package archive keeps the history of a member in a folder, so that any state of the last days can be
-// restored.
+// Package archive keeps the history of a member in a folder, so that any state within the retention
+// period can be restored.
 //
 // The folder has snapshots of the whole state, and between them all entries of the log that were
 // applied:
@@ -13,7 +13,7 @@
 //
 //	length 4 | CRC-32C 4 | time 8 | entry
 //
-// The integers are little-endian. The time is in Unix nanoseconds, and the entry is a raftpb.Entry.
-// Length and checksum cover both. If the member was killed, a file may end within a record. The next file
-// then has that entry.
+// The integers are little-endian. The time is in Unix nanoseconds, and the entry is a raftpb.Entry. The
+// length and the checksum cover the time and the entry. If the member was killed, a file may end within a
+// record. The next file then has that entry.
 package archive

@@ -113,7 +113,7 @@ func oldestNeeded(bases []base, now time.Time, retention time.Duration) (place i
 		}
 	}
 	if next := newest.Add(basePause); now.After(next) {
-		now = next // the clock may be ahead; if it is right, the following base deletes the rest
+		now = next // the clock may be ahead; if not, the rest is pruned when the next base is added
 	}
 	for i, b := range bases {
 		if b.made.After(now) || b.made.Before(last) {

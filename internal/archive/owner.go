@@ -27,7 +27,7 @@ const (
 
 // Owner identifies a process that writes an archive.
 type Owner struct {
-	// ID differs between all processes.
+	// ID is unique to the process.
 	ID string `json:"id"`
 	// Boot is the boot ID of the operating system; "" if it is unknown.
 	Boot string `json:"boot,omitempty"`
@@ -141,7 +141,8 @@ func isUnsupported(err error) bool {
 	return errors.Is(err, syscall.ENOLCK) || errors.Is(err, syscall.ENOSYS) || errors.Is(err, errors.ErrUnsupported)
 }
 
-// admitLocked returns an error if the owner in the file may be alive.
+// admitLocked returns an InUseError if the owner named in the claim may be alive. locked is true if
+// this process holds the lock on lockFile.
 func (o *ownership) admitLocked(is claim, locked bool) error {
 	switch {
 	case is == claim{}, is.Free, is.ID == o.self.ID:
@@ -188,7 +189,7 @@ func (o *ownership) confirm() error {
 	return err
 }
 
-// confirmLocked gives the folder up if the file names another owner, or is missing.
+// confirmLocked gives up ownership of the folder if ownerFile names another owner or is missing.
 func (o *ownership) confirmLocked() error {
 	is, err := o.read()
 	if err == nil && is.ID != o.self.ID {

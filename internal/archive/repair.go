@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// repairFile has the ID of the last repair of a state. It lies in the data directory of the member and in its archive. If the
-// two differ, the snapshots in the archive may be corrupt.
+// repairFile holds the ID of the last repair of the member's state. There is one in the data directory and one in the
+// archive. If the two IDs differ, the snapshots in the archive may be corrupt.
 const repairFile = "repair"
 
 // NoteRepair records in a data directory that its corrupt state is about to be replaced. It must be called before the
@@ -43,7 +43,7 @@ func readFile(fs vfs.FS, path string) ([]byte, error) {
 	return b, errors.Join(err, f.Close())
 }
 
-// writeFile writes a small file that has its name only when it is complete.
+// writeFile writes a small file under a temporary name, and renames it to path when it is complete.
 func writeFile(fs vfs.FS, path string, content []byte) error {
 	f, err := fs.Create(path+partSuffix, vfs.WriteCategoryUnspecified)
 	if err != nil {

@@ -96,8 +96,8 @@ func (e *RangeError) Error() string {
 	return fmt.Sprintf("%s has no state of %s: the oldest is revision %d, of %s", e.Dir, e.Moment, e.Oldest, e.Made.Format(time.RFC3339))
 }
 
-// Restore writes the state of a moment as a snapshot file. It works in the directory scratch, which must
-// not exist and is deleted.
+// Restore writes the state of a moment as a snapshot file. It uses scratch as a temporary directory,
+// which must not exist yet and is deleted afterwards.
 func Restore(fs vfs.FS, dir string, to Moment, scratch string, out io.Writer) (Restored, error) {
 	return Replay(fs, dir, to, scratch, func(s *store.Store, _ *machine.View) error {
 		file, err := backup.New(s)
@@ -108,7 +108,7 @@ func Restore(fs vfs.FS, dir string, to Moment, scratch string, out io.Writer) (R
 	})
 }
 
-// Replay makes the state of a moment in the directory scratch, as Restore does, and calls use with it.
+// Replay rebuilds the state of a moment in the directory scratch, as Restore does, and passes it to the callback use.
 func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.Store, *machine.View) error) (r Restored, err error) {
 	bases, segments, err := list(fs, dir)
 	if err != nil {
@@ -227,7 +227,8 @@ func (p *replay) load(revision int64, settings Settings) error {
 	return err
 }
 
-// segment applies the entries of a file, and reports whether the moment is reached. later are the files after it.
+// segment applies the entries of a file, and reports whether the moment is reached. The parameter later lists the
+// files that follow s.
 func (p *replay) segment(s segment, later []segment) (done bool, err error) {
 	r, err := openSegment(p.fs, p.fs.PathJoin(p.dir, s.name))
 	if err != nil {

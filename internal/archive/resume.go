@@ -47,8 +47,9 @@ func (w *Writer) foreignError() error {
 	return fmt.Errorf("%s has the archive of another member with the same ID: move it away, or give this member another --archive-dir", w.o.Dir)
 }
 
-// resume finds the end of the archive and prepares to append to it. It renames an archive with another
-// history, or one from before the last repair.
+// resume finds the end of the archive and prepares to append to it. If the archive has another
+// history, or predates the last repair, resume moves it aside and begins a new one. If another history
+// belongs to a process that was seen alive, resume returns an error instead.
 func (w *Writer) resume() error {
 	if err := w.makeDir(); err != nil {
 		return err
@@ -173,8 +174,8 @@ func (w *Writer) inspect() (*inspected, error) {
 	return a, nil
 }
 
-// continues reports whether the last entry of the archive is in the history of this member. It is not if the
-// member was restored from a backup, and has the same ID again.
+// continues reports whether the last entry of the archive is in the history of this member. That is not the
+// case if, for example, the member was restored from a backup and got the same ID again.
 func (w *Writer) continues(last *raftpb.Entry) bool {
 	index, first, n := last.GetIndex(), w.log.first, uint64(len(w.log.sums))
 	switch {
@@ -217,7 +218,7 @@ func (w *Writer) moveAside() error {
 		} else if !errors.Is(err, iofs.ErrNotExist) {
 			return err
 		}
-		if err := w.owner.release(); err != nil { // some systems rename no folder with a locked file
+		if err := w.owner.release(); err != nil { // some systems cannot rename a folder that has a locked file
 			return err
 		}
 		if err := w.o.FS.Rename(w.o.Dir, aside); err != nil {
@@ -240,7 +241,7 @@ func (w *Writer) makeDir() error {
 		dir = w.o.FS.PathDir(dir)
 		// A read-only file system may refuse a sync as invalid.
 		if err := syncDir(w.o.FS, dir); errors.Is(err, iofs.ErrPermission) || errors.Is(err, syscall.EINVAL) {
-			return nil // this process has not created the directory
+			return nil // this process did not create dir, so it need not sync it
 		} else if err != nil {
 			return err
 		}

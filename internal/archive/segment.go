@@ -19,7 +19,7 @@ import (
 const (
 	format      = "etcd-archive-1 "
 	recordFrame = 8
-	// maxRecord bounds the memory that a damaged length can take.
+	// maxRecord limits the allocation that a damaged length field can cause.
 	maxRecord = 1 << 30
 	// readBytes is the size of the read buffer. It is small because often only the first line of a
 	// file is needed.

@@ -26,9 +26,10 @@ type Options struct {
 	Base func() (Snapshot, error)
 	// BasePause is the longest time between two bases; a day if it is 0.
 	BasePause time.Duration
-	// SegmentBytes is the size at which a file of entries is followed by the next; 64 MiB if it is 0.
+	// SegmentBytes is the size above which a new file of entries is begun; 64 MiB if it is 0.
 	SegmentBytes int
-	// Repair identifies the last repair of the state; see LastRepair. An archive from before it is renamed.
+	// Repair identifies the last repair of the state; see LastRepair. An archive that predates this repair
+	// is moved aside.
 	Repair string
 	// Owner identifies this process; a new one if its ID is "".
 	Owner Owner
@@ -50,8 +51,8 @@ const (
 	maxWaiting   = 64 << 20
 	segmentBytes = 64 << 20
 	basePause    = 24 * time.Hour
-	// baseEntries is the size of the entries after which a base is made early. A restore applies them
-	// in about a minute.
+	// baseEntries is the number of bytes of entries after which a base is made without waiting for
+	// BasePause. A restore applies that many in about a minute.
 	baseEntries = 4 << 30
 	// baseRetry is the pause after a base that failed.
 	baseRetry = time.Minute
@@ -91,8 +92,9 @@ type Writer struct {
 	baseAfter atomic.Int64 // the earliest time for the next base, in Unix nanoseconds
 }
 
-// NewWriter continues the archive of a member. log has the entries in the log of the member at its start,
-// of which those up to applied are in its state. Later ones come with Take.
+// NewWriter continues the archive of a member. log has the entries of the member's log at startup, and
+// applied is the index of the last one that is in its state. Later entries must be passed to Take once
+// they are applied.
 func NewWriter(o Options, log []*raftpb.Entry, applied uint64) *Writer {
 	o.BasePause, o.SegmentBytes = cmp.Or(o.BasePause, basePause), cmp.Or(o.SegmentBytes, segmentBytes)
 	if o.Owner.ID == "" {
@@ -160,7 +162,8 @@ func (w *Writer) Retained() uint64 {
 	return w.mu.oldest - 1
 }
 
-// Write appends the waiting entries to the archive, durably. After an error they wait again.
+// Write appends the waiting entries to the archive, durably. After an error the entries are queued
+// again, unless the queue would then exceed maxWaiting.
 func (w *Writer) Write() error {
 	err := w.own()
 	if err == nil && w.next == 0 {
@@ -190,8 +193,8 @@ func (w *Writer) appendWaiting() error {
 	return err
 }
 
-// makeRoom prunes the archive, at most once in baseRetry. It is called after a failed write, because the disk
-// may be full.
+// makeRoom prunes the archive, at most once per baseRetry. It is called after a failed write, because the
+// disk may be full.
 func (w *Writer) makeRoom() {
 	now := w.o.Now()
 	if since := now.Sub(w.pruned); since >= 0 && since < baseRetry {
@@ -224,7 +227,7 @@ func (w *Writer) appendRun(records []record) error {
 		return nil
 	}
 	if w.next == 1 {
-		w.next = first // the member has got its first state from another one
+		w.next = first // the member received its initial state from another member
 	}
 	if first > w.next {
 		w.o.Logger.Warn("the archive has a gap; states within it cannot be restored", zap.String("dir", w.o.Dir), zap.Uint64("from-index", w.next), zap.Uint64("to-index", first-1))
@@ -323,7 +326,7 @@ func (w *Writer) endSegment() {
 // Close closes the file of entries and releases the folder. It is called after the last Write.
 func (w *Writer) Close() {
 	w.endSegment()
-	_ = w.owner.release() // if this fails, the next owner may have to wait for a while
+	_ = w.owner.release() // if this fails, the next owner may have to wait, as after a crash
 }
 
 func syncDir(fs vfs.FS, dir string) error {

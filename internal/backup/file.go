@@ -18,7 +18,7 @@ import (
 // upstream's member/snap/db is such a file.
 var ErrNoHash = errors.New("the snapshot has no SHA-256 at its end; a file that was copied from a data directory has none")
 
-// File is a snapshot file that is read. Its methods are not for concurrent use.
+// File is a snapshot file that is open for reading. Its methods are not for concurrent use.
 type File struct {
 	// Path is the name of the file.
 	Path string
@@ -64,7 +64,7 @@ func (f *File) open() error {
 // Close closes the file.
 func (f *File) Close() error { return f.file.Close() }
 
-// Verify compares the file with the SHA-256 at its end. Errors: ErrNoHash.
+// Verify compares the file with the SHA-256 at its end. If the file has none, the error wraps ErrNoHash.
 func (f *File) Verify() error {
 	if !f.sum {
 		return fmt.Errorf("%s: %w", f.Path, ErrNoHash)

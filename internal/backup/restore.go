@@ -20,15 +20,15 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// Options say how the restored state differs from the snapshot.
+// Options describes how the restored state differs from the snapshot.
 type Options struct {
 	// Members are the members of the new cluster.
 	Members []member.Member
 	// BumpRevision is added to the revision of the snapshot. Clients that have seen later
 	// revisions of the old cluster then see no revision twice.
 	BumpRevision uint64
-	// MarkCompacted makes the restored revision the compacted one. Watches that ask for an
-	// earlier revision end, and their clients read anew.
+	// MarkCompacted makes the restored revision the compacted one. Watches that ask for an earlier
+	// revision are cancelled, and their clients read the keys again.
 	MarkCompacted bool
 }
 

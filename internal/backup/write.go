@@ -40,8 +40,8 @@ type Snapshot struct {
 // with. It reads the whole store once.
 func New(s *store.Store) (*Snapshot, error) { return NewPaced(s, nil) }
 
-// NewPaced is New for a store of a running member. rest, if set, is called regularly, here and while the file is written. It
-// may sleep to leave processor time to requests.
+// NewPaced is New for a store of a running member. The callback rest, if set, is called regularly, both by NewPaced and
+// while the file is written. It may sleep to leave processor time to requests.
 func NewPaced(s *store.Store, rest func()) (*Snapshot, error) {
 	return newFor(s, version.Storage, rest)
 }
@@ -224,9 +224,9 @@ func (f *Snapshot) worked(bytes int) {
 	}
 }
 
-// keys writes the records. A member of upstream uses the newest revision of the records as its
-// own, or the compacted revision if that is later. If neither is the present revision, an empty
-// record marks it.
+// keys writes the records. An upstream member takes its current revision from the newest record, or
+// from the compacted revision if that is later. If both are below the store's revision, keys adds
+// an empty record at that revision.
 func (f *Snapshot) keys(put func(key, value []byte) error) error {
 	records := f.store.Records(store.Revision{}, store.Revision{})
 	defer records.Close()

@@ -12,11 +12,11 @@ var ErrNoDatabase = errors.New("not a bbolt database")
 const (
 	maxPageSize = 64 << 10
 	maxDepth    = 32 // a tree of this depth would not fit on any disk
-	// maxElement bounds the memory that a damaged length can take.
+	// maxElement limits the allocation that a damaged length field can cause.
 	maxElement = 1 << 30
 )
 
-// File is a database that is read. Its methods may be called by several goroutines.
+// File is a database that is open for reading. Its methods may be called by several goroutines.
 type File struct {
 	from io.ReaderAt
 	meta meta
@@ -64,8 +64,8 @@ func (f *File) Buckets(fn func(name []byte) error) error {
 	})
 }
 
-// ForEach calls fn with each key of a bucket and its value, in the order of the keys.
-// They are valid during the call. found is false if there is no such bucket.
+// ForEach calls fn with each key of a bucket and its value, in the order of the keys. The key and
+// the value are valid only until fn returns. found is false if there is no such bucket.
 func (f *File) ForEach(bucket string, fn func(key, value []byte) error) (found bool, err error) {
 	var inside []byte
 	err = f.walk(f.meta.root, func(e element) error {

@@ -115,8 +115,7 @@ func (b *Writer) fail(err error) {
 	}
 }
 
-// tree is a B+ tree that is written from its left to its right: at each level one
-// page is being filled. Level 0 are the leaves.
+// tree is a B+ tree that is written from left to right: at each level one page is being filled. Level 0 has the leaves.
 type tree struct {
 	levels []*level
 	last   []byte // the greatest key

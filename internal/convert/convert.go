@@ -75,7 +75,7 @@ func newConversion(o Options) *conversion {
 }
 
 // resume completes a conversion if the old data was already moved aside. Otherwise the new data is not used, because a
-// member may have changed the old data since.
+// member may have changed the old data after the conversion.
 func (c *conversion) resume() error {
 	complete := c.path(completeDir, memberDir)
 	ready, err := c.exists(complete)
@@ -104,7 +104,7 @@ func (c *conversion) resume() error {
 }
 
 // clean deletes the files of a conversion for upstream's etcd that was cut short. If another process has locked the
-// directory, they may be in use, and stay.
+// directory, the files may be in use and are kept.
 func (c *conversion) clean() error {
 	var left []string
 	for _, path := range []string{c.path(makingDir), c.path(completeDir)} {
@@ -158,7 +158,7 @@ func (c *conversion) exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// convert makes the new data beside the old one.
+// convert writes the new data next to the old data.
 func (c *conversion) convert() (err error) {
 	if c.Log != "" {
 		return fmt.Errorf("its log is in --wal-dir %s: stop, move the files of the log to %s, and start without --wal-dir", c.Log, c.path(memberDir, "wal"))
@@ -255,7 +255,7 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 	return log, nil
 }
 
-// switchOver puts the new data in the place of the old one.
+// switchOver moves the old data aside and puts the new data in its place.
 func (c *conversion) switchOver() error {
 	aside, err := c.aside()
 	if err != nil {

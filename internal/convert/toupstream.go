@@ -21,8 +21,9 @@ import (
 )
 
 // ToUpstream converts the data of a stopped member of this program for a version of upstream's etcd, such
-// as "3.7.0". The member keeps its ID, its cluster, and all entries of its log. The old files stay
-// in the directory, under a name that is logged. The log goes into the directory, wherever it was.
+// as "3.7.0". The member keeps its ID, its cluster, and all entries of its log. The old files stay in the
+// directory, under a name that is logged. The new raft log is written into the data directory, even if
+// the old one was in --wal-dir.
 func ToUpstream(o Options, target string) error {
 	c := newConversion(o)
 	if err := c.resume(); err != nil {
@@ -30,7 +31,7 @@ func ToUpstream(o Options, target string) error {
 	}
 	if theirs, err := c.theirs(); err != nil {
 		return err
-	} else if theirs { // the conversion was cut short at its end
+	} else if theirs { // nothing to convert, but an earlier conversion may have stopped before its last step
 		c.Logger.Info("the data directory has data of upstream's etcd", zap.String("data-dir", c.Path))
 		if moved, err := c.moved(); err != nil || !moved {
 			return err
