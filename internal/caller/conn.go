@@ -198,7 +198,7 @@ func endIf(last bool) http2.Flags {
 	return 0
 }
 
-// drainLocked makes the connection refuse new calls. It ends when no call is open.
+// drainLocked makes the connection refuse new calls. The connection is closed after its last open call.
 func (c *conn) drainLocked() {
 	if !c.mu.draining {
 		c.mu.draining = true
@@ -206,7 +206,7 @@ func (c *conn) drainLocked() {
 	}
 }
 
-// control sends a frame that is no part of a call.
+// control sends a control frame, such as PING, WINDOW_UPDATE or RST_STREAM.
 func (c *conn) control(frame []byte) {
 	c.mu.Lock()
 	c.mu.out = append(c.mu.out, frame...)

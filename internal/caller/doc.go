@@ -9,11 +9,11 @@
 //
 //   - Set: a connection to each of several servers; calls take turns among them.
 //   - conn: one connection. routineRead reads its frames. flush writes without blocking; routineWrite writes the rest.
-//   - Answerer: it gets the answer to a call.
+//   - Answerer: receives the answer to a call.
 //
 // # Invariants
 //
-//   - Only routineWrite blocks on the socket's write side. Everyone else appends to the buffer.
+//   - Only routineWrite blocks on the socket's write side. Other goroutines append to the buffer and flush.
 //   - No method of an Answerer is called under a lock.
 //   - An answer larger than the stream's flow-control window is received only if its Answerer has room for all of it.
 package caller

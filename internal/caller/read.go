@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// source reads the socket of a connection. Its Read is called when all frames that were read before have been
-// handled. So it first flushes the replies to them.
+// source reads the socket of a connection. Read is called only when all complete frames in the buffer have
+// been handled, so it first flushes the replies that they caused.
 type source struct{ c *conn }
 
 func (s *source) Read(p []byte) (int, error) {

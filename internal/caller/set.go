@@ -49,7 +49,8 @@ type Set struct {
 	targets map[Target]context.CancelFunc
 }
 
-// New returns a Set without servers. config makes the TLS configuration of each connection; nil for none.
+// New returns a Set without servers. config returns the TLS configuration for each new connection. If
+// config is nil, TLS is not used.
 func New(config func() *tls.Config, logger *zap.Logger) *Set {
 	s := &Set{tls: config, logger: logger, targets: map[Target]context.CancelFunc{}}
 	s.ready.Store(&[]*conn{})
@@ -85,8 +86,8 @@ func (s *Set) Close() {
 }
 
 // Send queues a request for the next Flush. If no connection can accept it now, Send returns false and never calls the
-// Answerer. block comes from HeaderBlock. Neither block nor message is retained. A server that has not answered for a
-// while is the last choice.
+// Answerer. block comes from HeaderBlock. Neither block nor message is retained. A server that has open calls and has
+// been silent for more than a second (see stuck) is the last choice.
 func (s *Set) Send(block, message []byte, a Answerer) bool {
 	conns := *s.ready.Load()
 	first := int(s.turn.Add(1))

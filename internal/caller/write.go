@@ -1,7 +1,7 @@
 package caller
 
-// flush makes one attempt to write the appended bytes, and never blocks. It leaves the bytes that the socket does not take
-// to routineWrite.
+// flush writes as many of the appended bytes as the socket accepts without blocking, and leaves the rest to
+// routineWrite. With TLS it leaves all of them to routineWrite.
 func (c *conn) flush() {
 	c.mu.Lock()
 	for !c.mu.writing && !c.mu.handed && c.mu.err == nil && len(c.mu.out) > 0 {

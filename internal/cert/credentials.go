@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Credentials returns credentials for grpc-go that call config for each handshake. So a new connection has the
-// present certificates.
+// Credentials returns credentials for grpc-go that call config for each handshake. So each new connection uses
+// the current certificates.
 func Credentials(config func() *tls.Config) credentials.TransportCredentials {
 	return following{credentials.NewTLS(config()), config}
 }

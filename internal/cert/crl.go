@@ -25,8 +25,9 @@ type revoked struct {
 	name    string // the name as text
 	next    time.Time
 	serials map[string]bool
-	// proof has the signature of the list if its issuer is not in the CA file. It is checked
-	// during the handshake. It is nil if the signature was already checked.
+	// proof has the signature of the list if its issuer is not in the CA file. The signature is
+	// then checked during the handshake. proof is nil if the signature was checked when the list
+	// was parsed.
 	proof *x509.RevocationList
 }
 

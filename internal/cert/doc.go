@@ -12,7 +12,7 @@
 // # Invariants
 //
 //   - There is no goroutine and no timer. Each handshake first checks the modification
-//     times of the files. That costs a few system calls, little beside a signature.
+//     times of the files. That costs one stat per file, which is cheap compared with a signature.
 //   - Invalid files never replace valid ones. The last valid contents remain in use, and
 //     the error is logged once.
 //   - A session is resumed only if it began with the present files. When the files

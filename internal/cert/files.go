@@ -114,7 +114,7 @@ func certificates(text []byte) (all []*x509.Certificate) {
 }
 
 const (
-	// maxFile limits the size of a file. A bundle of all public CAs has a quarter of it.
+	// maxFile limits the size of a file. A bundle of all public CAs is about a quarter of this size.
 	maxFile = 1 << 20
 	// maxCRL limits the size of a CRL file. Each certificate needs about 40 bytes.
 	maxCRL = 16 << 20

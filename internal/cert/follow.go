@@ -18,13 +18,12 @@ type follower struct {
 		good       *material
 		generation int   // changes with good
 		seen       stamp // the stamp of the files at the last reading
-		settled    bool  // a later change will have another stamp than seen
+		settled    bool  // any later change will have a stamp that differs from seen
 		complaint  string
 	}
 }
 
-// follow reads the files, which must be valid. If made is not nil, it generates the
-// certificate.
+// follow reads the files, which must be valid. If the parameter made is not nil, the certificate is generated from it.
 func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error) {
 	if logger == nil {
 		logger = zap.NewNop()
@@ -49,7 +48,7 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 	return f, nil
 }
 
-// warnStale logs that a CRL should have been replaced. It remains in use.
+// warnStale logs a warning if a CRL is past its NextUpdate. The CRL remains in use.
 func (f *follower) warnStale(m *material, now time.Time) {
 	if due := m.crl.due(); !due.IsZero() && due.Before(now) {
 		f.logger.Warn("the CRL has expired and is still in use", zap.String("setting", f.files.CRLName),
@@ -58,8 +57,8 @@ func (f *follower) warnStale(m *material, now time.Time) {
 }
 
 // now returns the present contents of the files, after checking for changes. generation changes
-// with the contents. It reads the disk under its lock, so handshakes wait for each other for a
-// few calls of stat.
+// with the contents. The check runs under the lock, so concurrent handshakes wait for each other:
+// for one stat per file, and for any reload.
 func (f *follower) now() (m *material, generation int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,7 +91,7 @@ func (f *follower) now() (m *material, generation int) {
 	return f.mu.good, f.mu.generation
 }
 
-// complain logs an error once. The caller holds the lock.
+// complain logs an error unless it repeats the previous one. The caller holds the lock.
 func (f *follower) complain(err error) {
 	if err.Error() != f.mu.complaint {
 		f.mu.complaint = err.Error()

@@ -19,8 +19,8 @@ import (
 	"time"
 )
 
-// SelfSigned is a generated certificate with its key. It is created in a directory, and again
-// when it expires. It encrypts connections, but does not prove the identity of the member.
+// SelfSigned is a generated certificate with its key. It is stored in a directory, and generated
+// again when it expires. It encrypts connections, but does not prove the identity of the member.
 type SelfSigned struct {
 	// Dir has cert.pem and key.pem. It is created if it does not exist.
 	Dir string
@@ -52,8 +52,8 @@ func (s *SelfSigned) ensure(now time.Time) error {
 	return nil
 }
 
-// make replaces both files. After a crash in between they do not match, and the next start
-// replaces them.
+// make replaces both files. After a crash between the two writes the files do not match, and the
+// next start replaces them.
 func (s *SelfSigned) make(now time.Time) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -19,8 +19,9 @@ type ServerOptions struct {
 	Files Files
 	// SelfSigned, if set, generates the certificate if Files has none.
 	SelfSigned *SelfSigned
-	// ClientCertAuth requires a certificate from every client, signed by Files.CA or, without
-	// one, by a CA of the system. A CA file alone also requires it.
+	// ClientCertAuth requires a certificate from every client, signed by Files.CA or, without one,
+	// by a CA of the system. If Files.CA is set, a certificate is required even without
+	// ClientCertAuth.
 	ClientCertAuth bool
 	// Allow restricts the accepted client certificates.
 	Allow Names
@@ -170,7 +171,7 @@ func (m *material) judge(allow *Names, state *tls.ConnectionState) error {
 	return err
 }
 
-// refuse logs a refused certificate, the same error at most once a minute.
+// refuse logs a refused certificate, unless the previous line had the same error and is less than a minute old.
 func (s *Server) refuse(remote net.Addr, err error) {
 	s.mu.Lock()
 	now := time.Now()

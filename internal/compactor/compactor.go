@@ -65,8 +65,8 @@ func Parse(mode, retention string) (Policy, error) {
 }
 
 const (
-	// maxPeriod limits a retention that is given as a number of hours. Each hour keeps ten
-	// samples in memory.
+	// maxPeriod limits a retention that is given as a number of hours. The policy keeps ten samples
+	// in memory for each hour of retention.
 	maxPeriod = 10 * 365 * 24 * time.Hour
 	// longestInterval is the longest time between two periodic compactions.
 	longestInterval = time.Hour
@@ -75,7 +75,7 @@ const (
 	revisionPace = 5 * time.Minute
 )
 
-// periodic compacts in regular intervals, at the revision that was current one period ago.
+// periodic compacts at regular intervals, at the revision that was current one period ago.
 type periodic struct {
 	period, interval time.Duration
 	samples          []sample // oldest first; of the samples that are at least one period old, only the newest is kept

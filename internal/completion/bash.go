@@ -7,8 +7,8 @@ import "strings"
 // without the package bash-completion.
 func BashWords(program string) string { return strings.ReplaceAll(bashWords, "PROGRAM", program) }
 
-// bashWords replaces a function of the script that needs bash-completion. Readline splits words at colons and equals
-// signs, as in 127.0.0.1:2379. The function joins the parts again.
+// bashWords redefines the script's function that depends on bash-completion, if that package is not loaded. Readline
+// splits words at colons and equals signs, as in 127.0.0.1:2379. The new function joins the parts again.
 const bashWords = `
 if ! declare -F _get_comp_words_by_ref >/dev/null 2>&1; then
     __PROGRAM_init_completion()

@@ -41,8 +41,8 @@ type file struct {
 
 // Options has the settings of the console.
 type Options struct {
-	// Members returns the client URLs of all members. The page may read the metrics of these, and
-	// nothing else outside its own origin.
+	// Members returns the client URLs of all members. The page may connect to their origins, to
+	// read metrics, and to no other origin but its own.
 	Members func() []string
 	// OwnListeners restricts the console to connections accepted through Listener. On those, the
 	// path / redirects to the page.
@@ -91,7 +91,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f, ok := h.files[r.URL.Path]
 	switch {
 	case r.URL.Path == "/" || r.URL.Path+"/" == Path:
-		// The location is relative, so that it is right behind a proxy that adds a prefix.
+		// The location is relative, so that it also works behind a proxy that adds a prefix.
 		w.Header().Set("Location", strings.TrimPrefix(Path, "/"))
 		w.WriteHeader(http.StatusTemporaryRedirect)
 		return

@@ -42,7 +42,8 @@ var (
 	members = candidates{ask: listMembers}
 )
 
-// completeArguments lets shells complete the arguments of the commands, besides commands and flags.
+// completeArguments registers shell completion for arguments and flag values. Cobra itself
+// completes the names of commands and flags.
 func (t *tool) completeArguments(root *cobra.Command) {
 	arguments := map[string][]candidates{
 		"get": {keys, keys}, "put": {keys}, "del": {keys, keys}, "watch": {keys, keys}, "explain": {keys},
@@ -80,9 +81,9 @@ func (t *tool) completeArguments(root *cobra.Command) {
 	}
 }
 
-// completing returns the function that completes the arguments of a command. places has the candidates for each position. If
-// command is set, further arguments complete as file names. If a request fails or times out, the function offers nothing and
-// prints no error.
+// completing returns the function that completes the arguments of a command. The parameter places has the candidates
+// for each position. If command is true, further arguments are a command line, and complete as file names. If a request
+// fails or times out, the function offers nothing and prints no error.
 func (t *tool) completing(places []candidates, command bool) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		if len(args) >= len(places) {

@@ -36,9 +36,9 @@ func (t *tool) connectTo(ctx context.Context, endpoints []string) (*client.Clien
 	return newClient(ctx, c)
 }
 
-// connectForEach returns a client for calls to single endpoints (Status, HashKV, Defragment). A client cannot mix TLS and
-// plain endpoints, so it is configured only with those of the same kind as the first. These calls can still go to any
-// endpoint. The caller closes the client.
+// connectForEach returns a client for calls to single endpoints (Status, HashKV, Defragment). A client cannot mix TLS
+// and plain endpoints, so it is configured only with those of the same kind as the first. The calls to single endpoints
+// can still go to endpoints of either kind. The caller closes the client.
 func (t *tool) connectForEach(ctx context.Context, endpoints []string) (*client.Client, error) {
 	c, err := t.config(endpoints)
 	if err != nil {
@@ -229,8 +229,8 @@ func (t *tool) readSecret() (string, error) {
 	return t.readLine(maxPassword)
 }
 
-// readUnseen reads a line from a terminal without echo. A signal ends that at once and restores
-// the terminal. The read then continues in the background, but the process is about to exit.
+// readUnseen reads a line from a terminal without echo. On a signal it restores the terminal and
+// returns at once. The read then continues in the background, but the process is about to exit.
 func readUnseen(terminal int) (string, error) {
 	before, err := term.GetState(terminal)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"etcd.alt/client"
 )
 
-// delFlags has the flags of del, also for transactions.
+// delFlags has the flags of del, both as a command and within txn.
 type delFlags struct{ prefix, fromKey, prevKV, isRange bool }
 
 func newDelFlags(f *pflag.FlagSet) *delFlags {

@@ -24,8 +24,8 @@ type asked[T any] struct {
 	err      error
 }
 
-// askAll asks all endpoints at once. The answers are in the order of the endpoints. Failures
-// are printed to stderr and left out; failed is the last of them.
+// askAll asks all endpoints at once. The answers are in the order of the endpoints. Failures are
+// printed to stderr and left out; the result failed is the last of these errors.
 func askAll[T any](ctx context.Context, t *tool, cluster bool, what string, ask func(ctx context.Context, c *client.Client, endpoint string) (T, error)) (good []asked[T], failed, err error) {
 	endpoints, err := t.every(ctx, cluster)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"etcd.alt/client"
 )
 
-// getFlags has the flags of get, also for transactions.
+// getFlags has the flags of get, both as a command and within txn.
 type getFlags struct {
 	set *pflag.FlagSet
 

@@ -188,7 +188,7 @@ func toJSONTxn(r *client.TxnResponse) jsonTxn {
 	return res
 }
 
-// toJSONMembers returns the answer of a command about members. one is the added member, or nil.
+// toJSONMembers returns the answer of a command about members. The parameter one is the added member, or nil.
 func (t *tool) toJSONMembers(h *client.ResponseHeader, one *client.Member, members []*client.Member) jsonMembers {
 	res := jsonMembers{Header: toJSONHeader(h)}
 	if h != nil {

@@ -17,8 +17,8 @@ func (t *tool) leaseCommand() *cobra.Command {
 		t.leaseGrantCommand(), t.leaseRevokeCommand(), t.leaseTimeToLiveCommand(), t.leaseKeepAliveCommand(), t.leaseListCommand())
 }
 
-// parseLeaseID parses the only argument of a command. missing is the error if there is none, or
-// more than one.
+// parseLeaseID parses the only argument of a command. The parameter missing is the error text if
+// there is not exactly one argument.
 func parseLeaseID(args []string, missing string) (client.LeaseID, error) {
 	if len(args) != 1 {
 		return 0, badArguments("%s", missing)

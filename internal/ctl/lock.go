@@ -80,7 +80,7 @@ func (t *tool) runLocked(ctx context.Context, m *concurrency.Mutex, command []st
 		case err := <-ended:
 			return statusOf(err)
 		case s := <-signals:
-			// Do not forward SIGINT on a terminal, which sends it to the command itself.
+			// A terminal sends SIGINT to the command directly, so do not forward it in that case.
 			if s != os.Interrupt || !t.onTerminal() {
 				_ = cmd.Process.Signal(s) // the command may have ended
 			}

@@ -17,7 +17,8 @@ import (
 
 const (
 	mirrorReport = 30 * time.Second // time between two totals on stdout
-	// mirrorBytes limits the size of a transaction, unless it has one operation. Members accept 1.5 MiB by default.
+	// mirrorBytes limits the size of a transaction. A single operation may exceed it. Members accept 1.5 MiB by
+	// default.
 	mirrorBytes = 1536 << 10
 	// mirrorOverhead is a rough upper bound of an operation's encoded size without its key and value.
 	mirrorOverhead = 32

@@ -12,7 +12,7 @@ import (
 	"etcd.alt/client"
 )
 
-// putFlags has the flags of put, also for transactions.
+// putFlags has the flags of put, both as a command and within txn.
 type putFlags struct {
 	lease                            string
 	prevKV, ignoreValue, ignoreLease bool
@@ -27,8 +27,8 @@ func newPutFlags(f *pflag.FlagSet) *putFlags {
 	return p
 }
 
-// op returns the put with these args and flags. It reads a missing value from stdin, unless
-// that is nil.
+// op returns the put with these args and flags. If the value is missing, op calls stdin to read it,
+// or fails if stdin is nil.
 func (p *putFlags) op(args []string, stdin func() (string, error)) (client.Op, error) {
 	missing := badArguments("put command needs 1 argument and input from stdin or 2 arguments")
 	if len(args) == 0 {
