@@ -12,9 +12,8 @@ import (
 	"etcd.alt/client/concurrency"
 )
 
-// inSession runs do in a session with this TTL in seconds, and closes the session afterwards.
-// If the session expires, inSession cancels the context of do and returns the error passed as
-// lost.
+// inSession runs do in a session with this TTL in seconds, and closes the session afterwards. If the session
+// expires, inSession cancels the context of do and returns the argument lost as its error.
 func (t *tool) inSession(ctx context.Context, ttl int, lost error, do func(ctx context.Context, s *concurrency.Session) error) error {
 	c, s, err := t.openSession(ctx, ttl)
 	if err != nil {

@@ -12,14 +12,14 @@ import (
 	"etcd.alt/internal/display"
 )
 
-// shown is the output of a command in each format. Formats that are nil are not supported.
+// shown is the output of a command in each format. A nil field means that the command does not support that format.
 type shown struct {
 	simple func(w io.Writer)
 	fields func(w io.Writer)
 	table  func() display.Table
 	// json returns the value for encoding/json.
 	json func() any
-	// proto is the message, which is written without a frame.
+	// proto is the message for the protobuf format. It is written without a length prefix.
 	proto proto.Message
 }
 

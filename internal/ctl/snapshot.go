@@ -25,7 +25,7 @@ func (t *tool) snapshotCommand() *cobra.Command {
 				return badArguments("snapshot save expects one argument")
 			}
 			ctx := cmd.Context()
-			if cmd.Flags().Changed("command-timeout") { // by default there is no timeout, because it may take long
+			if cmd.Flags().Changed("command-timeout") { // no timeout by default: a snapshot may take a long time
 				limited, cancel := context.WithTimeout(ctx, t.global.commandTimeout)
 				defer cancel()
 				ctx = limited
@@ -74,8 +74,8 @@ func (t *tool) saveSnapshot(ctx context.Context, path string) error {
 	return nil
 }
 
-// beginSnapshot opens a snapshot stream. The first chunk may take long, because the member checks its store first. The call
-// fails if the client stays disconnected for --command-timeout.
+// beginSnapshot opens a snapshot stream. The first chunk may take a long time, because the member verifies its
+// store first. So the call times out only if the client stays disconnected for --command-timeout.
 func (t *tool) beginSnapshot(ctx context.Context, c *client.Client) (*client.Snapshot, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	waiting, begun := context.WithCancel(ctx)
@@ -115,8 +115,8 @@ func (t *tool) watchConnection(ctx context.Context, c *client.Client) error {
 // reachPause is the pause between two checks of the connection.
 const reachPause = 100 * time.Millisecond
 
-// writeWhole writes a snapshot to a file that gets its name only when it is complete and
-// durable. Only its owner can read it.
+// writeWhole writes a snapshot to path+".part", syncs that file, and renames it to path. Only the owner can read
+// the file.
 func (t *tool) writeWhole(path string, s io.Reader, size int64) (err error) {
 	part := path + ".part"
 	if err := os.Remove(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -126,7 +126,7 @@ func (t *tool) writeWhole(path string, s io.Reader, size int64) (err error) {
 	if err != nil {
 		return err
 	}
-	// Another process may save to the same path. It then replaces the incomplete file by its own.
+	// Another process may save to the same path. That process then replaces the .part file with its own.
 	own, err := f.Stat()
 	isOwn := func() bool {
 		now, err := os.Lstat(part)

@@ -106,7 +106,7 @@ func (t *tool) fieldStatus(w io.Writer, endpoint string, s *client.StatusRespons
 	fmt.Fprintf(w, "\"DowngradeEnabled\" : %v\n\n", s.DowngradeInfo.GetEnabled())
 }
 
-// percentFree returns the free part of a member's data.
+// percentFree returns the percentage of a member's database size that is not in use.
 func percentFree(s *client.StatusResponse) string {
 	if s.DbSize <= 0 {
 		return "0%"

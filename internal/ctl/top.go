@@ -57,7 +57,7 @@ not tell is shown as "-".`,
 
 var errNoMember = errors.New("no member answers")
 
-// runTop shows count tables; 0 means one, or no limit on a terminal.
+// runTop shows the table count times. If count is 0, there is no limit on a terminal; other outputs get one table.
 func (t *tool) runTop(ctx context.Context, b *board, count int, pause time.Duration) error {
 	live, terminal := t.stdout.(*screen)
 	if !terminal && count == 0 {

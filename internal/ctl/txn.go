@@ -121,8 +121,8 @@ func (t *tool) readOps(left *int) ([]txnOp, error) {
 	return all, err
 }
 
-// readPart calls take for each line up to an empty one. It deducts the bytes read from *left,
-// and fails if they exceed it.
+// readPart passes each line to take until it reads an empty line. *left is the number of bytes that may still be
+// read: readPart subtracts each line from it, and fails if a line does not fit.
 func (t *tool) readPart(left *int, take func(line string) error) error {
 	for {
 		line, err := t.readLine(*left)

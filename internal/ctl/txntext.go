@@ -59,8 +59,8 @@ func parseCompare(line string) (client.Cmp, error) {
 	return client.Compare(of, op, n), nil
 }
 
-// operand returns a quoted string, or the text up to end, or the rest of the line if end is
-// empty.
+// operand parses the key or value at the start of s. An unquoted operand extends to the delimiter end, or to the
+// end of s if that delimiter is "". It must not be empty or contain white space.
 func operand(s, end string) (value, rest string, ok bool) {
 	s = strings.TrimSpace(s)
 	if strings.HasPrefix(s, `"`) {
@@ -91,8 +91,8 @@ func operator(s string) (op, rest string, ok bool) {
 	return "", "", false
 }
 
-// splitArguments splits a line at white space. Double quotes have the escapes of Go, single
-// quotes have none. A quote inside a word belongs to it, as in {"a":1}.
+// splitArguments splits a line at white space. Text in double quotes may contain Go escapes; text in single quotes
+// is literal. A quote inside an unquoted word is an ordinary character, as in {"a":1}.
 func splitArguments(line string) ([]string, error) {
 	var args []string
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimLeftFunc(line, unicode.IsSpace) {

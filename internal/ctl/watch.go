@@ -17,7 +17,7 @@ import (
 	"etcd.alt/client"
 )
 
-// watchFlags has the flags of watch, also for lines of the interactive mode.
+// watchFlags has the flags of the watch command. Lines in interactive mode accept the same flags.
 type watchFlags struct {
 	interactive, prefix, prevKV, progress bool
 	rev                                   int64
@@ -40,7 +40,7 @@ type watchRequest struct {
 	command []string // run for each event, if not empty
 }
 
-// Environment variables that replace the arguments for the watched keys.
+// Environment variables that name the watched keys in place of arguments.
 const (
 	watchKeyVariable = prefix + "WATCH_KEY"
 	watchEndVariable = prefix + "WATCH_RANGE_END"
@@ -128,7 +128,7 @@ of arguments.`,
 	return cmd
 }
 
-// watching has the watches of one run. Their outputs do not mix.
+// watching is shared by the watches of one run. It keeps their responses from being interleaved in the output.
 type watching struct {
 	t      *tool
 	c      *client.Client

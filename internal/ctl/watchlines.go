@@ -63,7 +63,8 @@ type inputLine struct {
 	err  error
 }
 
-// lines reads stdin until it ends, or ctx does. A last read may go on, but the process exits soon.
+// lines sends the lines of stdin on the returned channel until a read fails or ctx ends. A pending read may outlive
+// ctx, but the process exits soon.
 func (t *tool) lines(ctx context.Context) <-chan inputLine {
 	out := make(chan inputLine)
 	limit := writtenLonger * t.requestLimit()

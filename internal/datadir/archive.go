@@ -124,11 +124,12 @@ func (a *archive) Close() error {
 	return wrap(f.Close())
 }
 
-// errArchive is returned for data that is not an archive, or that was cut.
+// errArchive is returned for data that is not an archive, or is truncated or damaged.
 var errArchive = errors.New("datadir: damaged snapshot")
 
-// unpack writes the files of an archive into dir, which must exist and be empty, and makes them
-// durable. room is called before the first byte is written. rest is passed to store.Verify.
+// unpack writes the files of an archive into dir, which must exist and be empty, and makes them durable. The
+// function room, if set, is called with the total size before the first byte is written. The function rest is
+// passed to store.VerifyFile.
 func unpack(fs vfs.FS, dir string, r io.Reader, room func(bytes int64) error, rest func()) error {
 	var head [len(archiveMagic) + 12]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -168,7 +169,7 @@ func unpack(fs vfs.FS, dir string, r io.Reader, room func(bytes int64) error, re
 	return wrap(errors.Join(d.Sync(), d.Close()))
 }
 
-// unpackFile writes the next file and returns its size. It refuses a size above the limit most.
+// unpackFile writes the next file and returns its size. The argument most is the largest size that it accepts.
 func unpackFile(fs vfs.FS, dir string, r io.Reader, most int64, rest func()) (int64, error) {
 	sum := crc32.New(castagnoli)
 	r2 := io.TeeReader(r, sum)
@@ -211,7 +212,7 @@ func unpackFile(fs vfs.FS, dir string, r io.Reader, most int64, rest func()) (in
 	if !bytes.Equal(got[:], want) {
 		return 0, fmt.Errorf("%w: the sum of %q is wrong", errArchive, name)
 	}
-	// The checksum covers the bytes that the sender has read. Its disk may have damaged them.
+	// The checksum covers only the transfer. The file may already have been damaged on the sender's disk.
 	if err := store.VerifyFile(fs, fs.PathJoin(dir, string(name)), rest); err != nil {
 		return 0, fmt.Errorf("%w: it was damaged before it was sent: %w", errArchive, err)
 	}

@@ -11,8 +11,8 @@ import (
 // needed twice.
 const copyCacheBytes = 1 << 20
 
-// Copy is a verified copy of the store, opened for reading. It shares its tables with the store,
-// which stays in use. Its owner closes it, before Data is closed.
+// Copy is a verified copy of the store, opened for reading. It shares its tables with the store, which stays in
+// use. The caller must close the Copy before it closes Data.
 type Copy struct {
 	Store *store.Store
 	// Applied is the last entry with effects in the copy.
@@ -40,7 +40,7 @@ func (c *Copy) closeStore() error { return errors.Join(c.Store.Close(), c.fatal)
 
 func (c *Copy) remove() error { return wrap(c.data.directory.fs.RemoveAll(c.dir)) }
 
-// make makes the copy, verifies it, and opens it. Damage in it is damage of the store.
+// make makes the copy, verifies it, and opens it. Damage in the copy is reported as damage to the store.
 func (c *Copy) make() error {
 	d := c.data
 	from := d.Store()

@@ -18,8 +18,7 @@ import (
 // Options has the settings of a data directory.
 type Options struct {
 	FS vfs.FS
-	// Path is the data directory, Log the directory of the raft log; "" for its
-	// usual place in the data directory.
+	// Path is the data directory. Log is the directory of the raft log; if it is "", the log is inside Path.
 	Path, Log string
 	// Store and WAL are the options of the store and the log. Open sets their file system, directories
 	// and IDs.
@@ -30,8 +29,8 @@ type Options struct {
 	KeptEntries uint64
 	// Begin returns the start state of a member. It is called only if there is no data yet.
 	Begin func() (Beginning, error)
-	// Locked, if set, is called when the directory is locked and nothing in it has been opened or
-	// made, so that the caller can free disk space first.
+	// Locked, if set, is called after the directory is locked and before any data in it is opened or created, so
+	// that the caller can free disk space first.
 	Locked func()
 	// Background, if set, runs slow work. Otherwise each piece of work has a goroutine of its own,
 	// which Close waits for.
@@ -51,13 +50,13 @@ type Options struct {
 type Beginning struct {
 	// Self is this member's id.
 	Self uint64
-	// Members are those of a new cluster, this one among them.
+	// Members lists the members of a new cluster, including this one.
 	Members []member.Member
-	// ClusterID, unless 0, is the cluster that this member joins, instead of Members. The
-	// cluster has added the member, and sends it the state.
+	// ClusterID, unless 0, is the existing cluster that this member joins; Members is then ignored. That cluster
+	// has already added the member, and will send it the state.
 	ClusterID uint64
-	// Fill, if set, writes an imported state, including the members. The log begins after the entry
-	// that it returns, with Entries and HardState.
+	// Fill, if set, writes an imported state, including the members. The log begins after the entry that Fill
+	// returns. Entries and HardState are then appended to the log.
 	Fill      func(*store.Store) (store.Applied, error)
 	Entries   []*raftpb.Entry
 	HardState *raftpb.HardState
@@ -202,8 +201,8 @@ func (d *Data) blameManifest(err error) error {
 	return err
 }
 
-// finishInstall completes an interrupted install. If its store is in force, the log begins anew
-// after it. Otherwise nothing has changed yet, and the leader sends the snapshot again.
+// finishInstall completes an interrupted install. If the snapshot's store is in force, the log is reset to begin
+// after the snapshot. Otherwise nothing has changed yet, and the leader sends the snapshot again.
 func (d *Data) finishInstall() error {
 	in := d.Recovered.Installing
 	if in == nil {

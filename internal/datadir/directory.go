@@ -110,9 +110,9 @@ func (d *directory) refuseRestoring() error {
 	return err
 }
 
-// beginBootstrap deletes the files of an interrupted bootstrap, and records that another one runs.
-// It refuses a directory with a store or log that is not from an interrupted bootstrap. The record
-// has the path of the new log, and only that log is deleted.
+// beginBootstrap deletes the files of an interrupted bootstrap, and records that a new bootstrap has begun. It
+// refuses a directory with a store or log that is not from an interrupted bootstrap. The record has the path of the
+// new log, and only that log is deleted.
 func (d *directory) beginBootstrap() error {
 	interrupted, log, err := d.note(d.file(bootstrappingFile))
 	if err != nil {
@@ -148,13 +148,13 @@ func (d *directory) beginBootstrap() error {
 	return d.syncDir(d.log)
 }
 
-// note reads a file that names the directory of a log. there reports whether the file exists.
+// note reads a file that names the directory of a log. The first result reports whether the file exists.
 func (d *directory) note(path string) (there bool, log string, err error) {
 	b, there, err := d.read(path, 64<<10)
 	return there, strings.TrimSuffix(string(b), "\n"), err
 }
 
-// read reads a small file, which may not exist.
+// read reads a small file, truncated to the limit in most. A missing file is not an error.
 func (d *directory) read(path string, most int64) (content []byte, there bool, err error) {
 	f, err := d.fs.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -168,9 +168,9 @@ func (d *directory) read(path string, most int64) (content []byte, there bool, e
 	return b, true, wrap(err)
 }
 
-// syncAncestors makes the name of a directory durable, and the names of its parents, because their
-// creator may not have done so. It stops at the first directory that it may not open, or that a
-// read-only file system cannot sync, since this process did not create that one.
+// syncAncestors makes the name of a directory durable, and the names of its parents, because their creator may not
+// have done so. It stops at the first directory that it has no permission to open, or that a read-only file system
+// cannot sync. This process cannot have created such a directory.
 func (d *directory) syncAncestors(path string) error {
 	for above := d.fs.PathDir(path); ; path, above = above, d.fs.PathDir(above) {
 		if err := d.syncDir(above); errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) {
@@ -201,7 +201,7 @@ func (d *directory) endBootstrap() error {
 	return d.clearBootstrap()
 }
 
-// clearBootstrap deletes the records of a bootstrap when its files are in force.
+// clearBootstrap deletes the marker files of a bootstrap and of a restore.
 func (d *directory) clearBootstrap() error {
 	for _, name := range []string{bootstrappingFile, restoringFile} {
 		if err := d.fs.Remove(d.file(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -38,8 +38,9 @@ func (p privateFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, op
 	return private(p.FS.OpenReadWrite(name, category, opts...))
 }
 
-// Lock implements vfs.FS. The operating system does not refuse a second lock to the same process. The file system of the engine does, but it compares
-// names. So Lock resolves links, and all callers use the same name.
+// Lock implements vfs.FS. The operating system lets a process lock the same file twice. The engine's file system
+// refuses that, but only if the names are equal. So Lock converts name to an absolute path, and resolves the
+// symbolic links in its directory.
 func (p privateFS) Lock(name string) (io.Closer, error) {
 	if vfs.Root(p.FS) == vfs.Default {
 		dir, err := filepath.EvalSymlinks(filepath.Dir(name))
@@ -63,8 +64,8 @@ func private(f vfs.File, err error) (vfs.File, error) {
 	return f, err
 }
 
-// restrict limits the access to a directory to its owner, if own is set. If others can still open
-// it, it adds a warning.
+// restrict adds a warning if other users have access to a directory. If own is set, it first tries to restrict the
+// directory to its owner, and warns only if that fails.
 func (d *directory) restrict(path string, own bool) error {
 	f, err := d.fs.OpenDir(path)
 	if err != nil {

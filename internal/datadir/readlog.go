@@ -10,9 +10,9 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// ReadLog reads the log of a stopped member. It changes no file, and needs no store: the log of a
-// member that does not start any more can be read. log is the value of --wal-dir; if it is "", the log
-// is read from where it was at the last start.
+// ReadLog reads the log of a stopped member. It changes no file, and needs no store: it works even if the member
+// can no longer start. log is the value of --wal-dir; if it is "", the log is read from where it was at the last
+// start.
 func ReadLog(disk vfs.FS, path, log string) (content *wal.Content, err error) {
 	d := &directory{fs: disk, path: path, home: disk.PathJoin(path, homeDir)}
 	lock := disk.PathJoin(path, lockFile)

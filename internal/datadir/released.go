@@ -8,9 +8,8 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// releasedLog is the log's directory in data of the first released version. That version has no
-// homeDir: its other files lie in the data directory itself, with the present names. It refuses a
-// directory with a homeDir.
+// releasedLog is the log's directory in data of the first released version. That version has no homeDir: its other
+// files are in the data directory itself, under the same names as today. It refuses a directory with a homeDir.
 const releasedLog = "log"
 
 // moveReleased moves the data of the first release to its present place. The old pointer is
@@ -94,7 +93,7 @@ func (d *directory) refuseTwice(old *directory, name string) error {
 	return nil
 }
 
-// move renames a directory, durably. It does nothing if that was done before.
+// move renames a directory, durably. It does nothing if the source does not exist, as after an earlier move.
 func (d *directory) move(from, to string) error {
 	if there, err := d.exists(from); err != nil || !there {
 		return err
@@ -102,7 +101,7 @@ func (d *directory) move(from, to string) error {
 	if err := d.fs.Rename(from, to); err != nil {
 		return wrap(err)
 	}
-	// The new name is synced first. A crash may then leave both names, but never none.
+	// The new name is synced first. A crash may then leave both names, but cannot lose both.
 	return errors.Join(d.syncDir(d.fs.PathDir(to)), d.syncDir(d.fs.PathDir(from)))
 }
 

@@ -9,8 +9,8 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// Send makes a verified copy of the store, and reads it as Archive does. Closing the reader deletes
-// the copy.
+// Send makes a verified copy of the store, and returns its last entry and a reader in the format of Archive.
+// Closing the reader deletes the copy.
 func (d *Data) Send() (store.Applied, io.ReadCloser, error) {
 	c, err := d.Copy()
 	if err != nil {
@@ -28,11 +28,11 @@ func (d *Data) Send() (store.Applied, io.ReadCloser, error) {
 // Replace puts a store that was received at (index, term) in force, before raft is started on this
 // data. Afterwards the caller must close the data, and may open it again.
 //
-// The identity, the votes and the log stay, so the member has forgotten nothing that it has
-// promised to the others: entries that it has acknowledged still count towards their majority. The
-// store of another member is the effect of committed entries up to index. If the log has that
-// entry, it continues the new store. If not, the log is reset to begin after index, as after a
-// snapshot from the leader. Any entries that it has from index on conflict with committed ones.
+// The identity, the votes and the log stay, so the member has forgotten nothing that it has promised to the others:
+// entries that it has acknowledged still count towards their majority. The received store is the result of applying
+// the committed entries up to index. If the log has that entry, the member continues with the log as it is. If not,
+// the log is reset to begin after index, as after a snapshot from the leader. Any entries that the log had from
+// index on conflict with committed ones.
 func (d *Data) Replace(index, term uint64) error {
 	r := d.Recovered
 	in, err := d.Take(index, term)

@@ -149,10 +149,10 @@ func (d *Data) Discard(index uint64) error {
 // being installed, and one that came after it.
 const mostReceived = 2
 
-// Receive makes a store from an archive that another member has made at (index, term). The store is
-// durable, and stays beside the one in force until Take or Drop. Only one store is received at a
-// time, and at most mostReceived wait; others are refused. If the store is already in force,
-// Receive reads the archive and does nothing else.
+// Receive makes a store from an archive that another member has made at (index, term). The store is durable, and
+// stays beside the one in force until Take or Drop. Receive fails if another store is being received, if the same
+// store is already waiting, or if mostReceived stores are waiting. If the store is already in force, Receive reads
+// the archive and does nothing else.
 func (d *Data) Receive(index, term uint64, r io.Reader) error {
 	return d.receiveBy(index, term, r, func(dir string) error {
 		return unpack(d.directory.fs, dir, r, d.options.Room, d.options.Pace())
@@ -175,7 +175,7 @@ func (d *Data) ReceiveDatabase(index, term uint64, r io.Reader, fill func(path s
 	})
 }
 
-// save writes the data to a file while the disk has space, and returns the size.
+// save copies r to a file and returns the size. It fails if Options.Room reports that the disk is too full.
 func (d *Data) save(path string, r io.Reader) (bytes int64, err error) {
 	f, err := d.directory.fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -230,7 +230,7 @@ func (d *Data) receiveBy(index, term uint64, r io.Reader, make func(dir string) 
 		return err
 	}
 	if strings.HasPrefix(current, d.directory.file(state)) {
-		// It was installed already, but a crash came before the answer. Raft informs the sender
+		// The snapshot is already installed, but this member crashed before it answered. Raft informs the sender
 		// when it gets the message.
 		_, err := io.Copy(io.Discard, r)
 		return err
@@ -350,8 +350,8 @@ type Received struct {
 	in *received
 }
 
-// Take returns the store that was received at (index, term). The caller owns it from then on.
-// Switch puts it in force.
+// Take returns the store that was received at (index, term). Ownership passes to the caller, which can put the
+// store in force with Switch.
 func (d *Data) Take(index, term uint64) (*Received, error) {
 	in := d.snapshots.take(index, term)
 	if in == nil {
@@ -360,8 +360,8 @@ func (d *Data) Take(index, term uint64) (*Received, error) {
 	return &Received{in.store, in}, nil
 }
 
-// Switch puts a received store in force, durably. The old one is still open. Retire deletes it
-// when all readers have the new one.
+// Switch puts a received store in force, durably. It returns the old store, which is still open. Pass that to
+// Retire once new readers get the new store.
 func (d *Data) Switch(to *Received) (old *store.Store, err error) {
 	if err := d.directory.point(to.in.name); err != nil {
 		return nil, err
@@ -369,8 +369,8 @@ func (d *Data) Switch(to *Received) (old *store.Store, err error) {
 	return d.store.Swap(to.Store), nil
 }
 
-// Retire closes a store that is not in force any more, when its last reader has
-// ended, and deletes it. It does not wait for that; Close does.
+// Retire closes and deletes a store that is no longer in force, after its last reader has finished. The work runs
+// in the background and reports an error to failed. Close waits for it, unless Options.Background is set.
 func (d *Data) Retire(old *store.Store, failed func(error)) {
 	background := d.options.Background
 	if background == nil {

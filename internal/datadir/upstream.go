@@ -13,9 +13,9 @@ var upstreamSegment = regexp.MustCompile(`^[0-9a-f]{16}-[0-9a-f]{16}\.wal$`)
 // upstreamStore is where upstream keeps its keys, below homeDir.
 const upstreamStore = "snap"
 
-// refuseUpstream refuses a directory in which upstream's etcd has data, unless this program has
-// its own there. If upstream is started on this program's data, it finds the log and creates no
-// cluster, but leaves an empty store.
+// refuseUpstream refuses a directory in which upstream's etcd has data, unless this program has its own there. If
+// upstream is started on this program's data, it finds the log and creates no cluster, but leaves an empty store of
+// its own behind.
 func (d *directory) refuseUpstream() error {
 	foreign, err := d.upstreamLog(d.fs.PathJoin(d.home, logDir))
 	if err != nil {
@@ -68,9 +68,9 @@ func (d *directory) upstreamLog(dir string) (bool, error) {
 	return false, err
 }
 
-// elsewhereFile is kept in the default log directory while the log is in another one. It
-// contains the path of the log. Its suffix keeps upstream's etcd from beginning a cluster
-// there: started without --wal-dir, it would replace a directory that has no .wal file.
+// elsewhereFile is kept in the default log directory while the log is in another one. It contains the path of the
+// log. Its suffix keeps upstream's etcd from bootstrapping a cluster there: without --wal-dir, upstream would
+// replace a directory that has no .wal file.
 const elsewhereFile = "elsewhere.wal"
 
 // markLog records where the log lies, if that is not its usual place.

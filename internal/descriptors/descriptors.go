@@ -5,7 +5,8 @@ package descriptors
 import "fmt"
 
 const (
-	// own covers the log, certificates, dialed members and files that are open for a moment.
+	// own is the number of descriptors for the log, certificates, connections to other members, and files that are
+	// open only briefly.
 	own = 50
 	// mostTables is how many table files a store keeps open if the limit allows it.
 	mostTables = 1000
@@ -16,7 +17,7 @@ const (
 	mostKept   = 3*own + 2*mostTables
 	// fewestConnections is enough for a small cluster with a few clients.
 	fewestConnections = 32
-	// safeLimit is the lowest limit with room for all shares at once. Below it, a member works while its
+	// safeLimit is the lowest limit with room for all shares at once. Below it, a member works only as long as its
 	// store has few tables.
 	safeLimit = fewestKept + fewestConnections
 	// lowestLimit is the lowest limit that Divide accepts.
@@ -32,8 +33,8 @@ type Shares struct {
 	Clients, Peers, Metrics int
 }
 
-// Divide returns the shares of a process that may have limit descriptors. It fails if
-// the limit is too low for the member's own files and one store.
+// Divide returns the shares of a process that may have limit descriptors. It fails if the limit is below
+// lowestLimit.
 func Divide(limit uint64) (Shares, error) {
 	if limit < lowestLimit {
 		return Shares{}, fmt.Errorf("the process may have %d files open, and needs at least %d: raise the limit (ulimit -n)", limit, lowestLimit)

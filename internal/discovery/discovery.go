@@ -52,7 +52,7 @@ func (m *Member) contents() string {
 	return strings.Join(parts, ",")
 }
 
-// The time between two attempts to reach the service.
+// The pause between two attempts to reach the service doubles from firstPause up to lastPause.
 const (
 	firstPause = 500 * time.Millisecond
 	lastPause  = 15 * time.Second
@@ -220,8 +220,8 @@ func (r *registry) wait(ctx context.Context, key string) (string, error) {
 	}
 }
 
-// initialCluster returns the members in the form of --initial-cluster, in which each name stands
-// for one member.
+// initialCluster returns the members in the form of --initial-cluster, in which each name stands for one member. It
+// fails if two members have the same name.
 func (r *registry) initialCluster(s *registered) (string, error) {
 	owners := map[string]string{}
 	var all []string
