@@ -118,8 +118,8 @@ func (s *settings) addresses(ctx context.Context, logger *zap.Logger) ([]string,
 	return all, nil
 }
 
-// verified returns the endpoints that have a certificate of the CA in --trusted-ca-file. DNS
-// answers can be forged, and the gateway would forward the data of clients to any host.
+// verified returns the endpoints that have a certificate from the CA in --trusted-ca-file. DNS answers can be
+// forged, so without this check the gateway could forward client data to any host.
 func (s *settings) verified(ctx context.Context, urls []url.URL, logger *zap.Logger) ([]url.URL, error) {
 	client, err := cert.NewClient(cert.ClientOptions{Files: cert.Files{CA: s.trustedCAFile}, Logger: logger})
 	if err != nil {

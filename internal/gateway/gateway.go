@@ -137,8 +137,8 @@ func (g *Gateway) release(c io.Closer) {
 	g.mu.Unlock()
 }
 
-// admit counts a client, for which leave must be called. It returns false if too many are
-// connected.
+// admit registers a client; the caller must call leave later. It returns false if too many clients are connected or
+// the Gateway is closed.
 func (g *Gateway) admit(c net.Conn) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -193,8 +193,8 @@ func pass(to, from net.Conn) {
 	}
 }
 
-// connect returns a connection to the next endpoint that is up. If none can be reached, it tries
-// those that were down before. It returns nil if there is no endpoint left.
+// connect returns a connection to the next endpoint that is up. If none can be reached, it tries all endpoints that
+// are marked as down, including those that have just failed. It returns nil if these fail too.
 func (g *Gateway) connect() net.Conn {
 	first := int(g.turn.Add(1) - 1)
 	for _, down := range [...]bool{false, true} {

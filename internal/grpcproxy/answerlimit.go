@@ -67,7 +67,7 @@ func (l *answerLimit) wait() {
 	}
 }
 
-// answered must be called for each answer. more means that another one is due.
+// answered must be called for each answer. If more is set, it restarts the timer for the next answer.
 func (l *answerLimit) answered(more bool) {
 	l.limit = min(max(l.least, 2*time.Since(l.since)), mostPatience)
 	l.timer.Stop()

@@ -17,12 +17,13 @@ const (
 	freshness = time.Second
 	// cacheBytes bounds all answers together, and cachedAnswer a single one.
 	cacheBytes, cachedAnswer = 64 << 20, 1 << 20
-	// keptWrites is how many recent writes are recorded. An answer that was last validated before those is not used.
+	// keptWrites is how many recent writes are recorded. A cached answer is not used if a write since its last
+	// validation is no longer recorded.
 	keptWrites = 1024
 )
 
-// cache has answers to serializable ranges. An answer is used for the same identity only, within freshness, and until a write
-// through this proxy may have changed one of its keys.
+// cache has answers to serializable ranges. An answer is used only for the identity that requested it. It expires
+// after freshness, or as soon as a write through this proxy may have changed one of its keys.
 type cache struct {
 	now func() time.Time
 
@@ -179,8 +180,8 @@ func (c *cache) changed(path string, request []byte) {
 // allKeys is a range with every key.
 var allKeys = keyRange{nil, []byte{0}}
 
-// written returns the keys that a request may change. Requests with unknown keys, such as the end of a lease or a change
-// of permissions, count as a change of all.
+// written returns the keys that a request may change. If they are not known, as for a lease revocation or a change
+// of permissions, it returns allKeys.
 func written(path string, request []byte) []keyRange {
 	method := path[strings.LastIndexByte(path, '/')+1:]
 	switch method {

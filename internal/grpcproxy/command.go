@@ -300,8 +300,8 @@ func (s *settings) members(ctx context.Context) ([]string, error) {
 	return all, nil
 }
 
-// memberTLS returns the function that makes the configuration of a connection to a member; nil if neither
-// a flag nor an endpoint requires TLS.
+// memberTLS returns a function that creates the TLS configuration for a connection to a member. It returns nil if
+// neither a flag nor an endpoint requires TLS.
 func (s *settings) memberTLS(endpoints []string, logger *zap.Logger) (func() *tls.Config, error) {
 	named := false
 	for _, e := range endpoints {
@@ -364,7 +364,7 @@ func (s *settings) clientConfig(endpoints []string, memberTLS func() *tls.Config
 	}
 }
 
-// routineSync regularly replaces the endpoints by those of the member list.
+// routineSync replaces the endpoints with the client URLs of the voting members, once per sync interval.
 func (s *settings) routineSync(ctx context.Context, p *Proxy, cluster *client.Client, logger *zap.Logger) {
 	for sleep(ctx, s.syncInterval); ctx.Err() == nil; sleep(ctx, s.syncInterval) {
 		list, err := cluster.MemberList(ctx)

@@ -10,10 +10,11 @@
 //
 // # Rights
 //
-// Answers are shared within one identity only: the token, the client certificate, and the other metadata by
-// which a member authorizes a call. Two users never share an answer, even if both may read the same keys.
-// When a user loses a permission, the member cancels the watch or refuses the call, but it can only check the
-// user that made the request. The proxy keeps no copy of users and roles, which could be stale.
+// Answers are shared within one identity only: the token, the client certificate, and the other metadata by which a
+// member authorizes a call. Two users never share an answer, even if both may read the same keys. When a user loses
+// a permission, the member cancels the watch or refuses the call. It checks only the user that made the request, so
+// another user who shared the answer would go unchecked. The proxy cannot check instead: it keeps no copy of users
+// and roles, because a copy could be stale.
 //
 // Members do not authenticate a call by the common name of the proxy's own certificate (see nameless in
 // upstream.go).

@@ -31,15 +31,15 @@ type interest struct {
 	noPut, noDelete, prev, fragment bool
 }
 
-// kind has the fields that must be equal for watchers to be created by one request. now means that they have no start
-// revision, so their watch must begin at the present one.
+// kind has the fields that must be equal for watchers to be created by one request. The field now is set for
+// watchers without a start revision, whose watch must begin at the current revision.
 type kind struct {
 	interest
 	now bool
 }
 
-// group has the watchers of one identity. They share one stream to a member, and on it the watches of
-// the same interest.
+// group has the watchers of one identity. They share one stream to a member. On that stream, watchers with the same
+// interest share a watch.
 type group struct {
 	p      *Proxy
 	from   *origin
@@ -58,8 +58,8 @@ type group struct {
 		byID     map[int64]*shared
 		shared   map[interest][]*shared // watches that the member has created
 		creating []*shared              // pending create requests, oldest first; the member answers in this order
-		// busy has the pending create request of each kind. gathering collects watchers for the next one. They cannot join
-		// the pending request, because its revision may predate their own requests.
+		// busy has the pending create request of each kind. gathering collects watchers for the next one. These
+		// watchers cannot join the pending request, because its revision may predate their own requests.
 		busy, gathering map[kind]*shared
 
 		header   header
@@ -211,7 +211,7 @@ func (g *group) offerLocked(cs *clientStream, id int64, body []byte, budget int)
 	return ok
 }
 
-// keptBuffer is the size of the largest buffer that is used again.
+// keptBuffer is the largest capacity of a buffer that is kept for reuse.
 const keptBuffer = 1 << 20
 
 // announceLocked sends the created response of a watcher, unless it was sent already. Clients expect these responses in
@@ -253,7 +253,7 @@ func (g *group) answerLocked(cs *clientStream) {
 	}
 }
 
-// endLocked ends a watcher, and tells the client with a last response.
+// endLocked ends a watcher, and sends last to the client as the watcher's final response.
 func (g *group) endLocked(w *watcher, last *response) {
 	switch {
 	case w.gone:
@@ -292,10 +292,12 @@ func (g *group) askProgress(cs *clientStream) {
 	}
 }
 
-// progressAgain is the delay before a progress request is repeated. A member does not answer one while a watcher lags.
+// progressAgain is the delay before a progress request is repeated. A member ignores such a request while a watcher
+// lags.
 const progressAgain = 200 * time.Millisecond
 
-// progressLocked asks the member for progress if a stream waits for that.
+// progressLocked asks the member for progress if cs waits for a progress response and all its watchers are attached
+// to shared watches. The request is repeated after progressAgain if a stream still waits.
 func (g *group) progressLocked(cs *clientStream) {
 	if !cs.asked || cs.apart > 0 || len(cs.watchers) == 0 {
 		return

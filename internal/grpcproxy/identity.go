@@ -13,8 +13,8 @@ import (
 // identity has everything on which the access checks of a member depend. Only clients with the same identity
 // share answers.
 //
-// The member never sees the client's certificate. The certificate is a part of the identity nevertheless:
-// so nothing that was read with one certificate is ever shown to the holder of another.
+// The member never sees the client's certificate. The certificate is still part of the identity, so that data read
+// with one certificate is never shown to the holder of another.
 type identity struct {
 	token, authorization string
 	certificate          string // its hash; "" without one

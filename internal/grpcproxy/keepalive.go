@@ -19,8 +19,8 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// renewals serves Lease.LeaseKeepAlive. All streams of an identity share one stream to a member. On
-// it a lease is renewed once for all clients that ask at the same time.
+// renewals serves Lease.LeaseKeepAlive. All streams of an identity share one stream to a member. Concurrent
+// renewals of the same lease are merged into one request on that stream.
 type renewals struct {
 	p *Proxy
 
@@ -161,8 +161,9 @@ type renewer struct {
 	}
 }
 
-// turns has the pending renewals of a lease. Those in sent share the request in flight. Those in next arrived later and
-// need a new request, because the member may have restarted the TTL before they arrived.
+// turns has the pending renewals of a lease. The list sent has the renewals that share the request in flight. The
+// list next has later ones. These need a new request, because the member may have restarted the TTL before they
+// arrived.
 type turns struct{ sent, next []*renewal }
 
 // renewal is one request of a client.
@@ -173,8 +174,8 @@ type renewal struct {
 	err    error
 }
 
-// errShared is the error of renewals on a shared stream that has failed. Each of them is repeated on a stream of its own,
-// since only one of them may be the reason.
+// errShared is the error of renewals on a shared stream that has failed. Each of them is repeated on a stream of
+// its own, because a single one of them may have caused the failure.
 var errShared = errors.New("the shared stream has ended")
 
 // errSilent is the error of a stream whose member does not answer.
@@ -309,7 +310,8 @@ func finish(all []*renewal, answer raw, err error) {
 	}
 }
 
-// alone renews a lease on a stream of its own. Members take turns until one answers.
+// alone renews a lease on a stream of its own. After each timeout it tries another member. Any other error is
+// returned.
 func (r *renewer) alone(ctx context.Context, id int64) (answer raw, err error) {
 	md, _ := metadata.FromOutgoingContext(r.ctx)
 	ctx = metadata.NewOutgoingContext(ctx, md)

@@ -160,8 +160,8 @@ func (p *Proxy) close() error {
 	return err
 }
 
-// SetEndpoints replaces the endpoints. Connections to endpoints that are in both lists stay. Either both lists use TLS, or
-// none.
+// SetEndpoints replaces the endpoints. Connections to endpoints that are in both lists stay. It fails if one list
+// uses TLS and the other does not.
 func (p *Proxy) SetEndpoints(texts []string) error {
 	endpoints, err := parseEndpoints(texts, p.config.MemberTLS != nil)
 	if err != nil {
@@ -176,8 +176,8 @@ func (p *Proxy) SetEndpoints(texts []string) error {
 	return nil
 }
 
-// methods returns a handler for each method of the interface. If a member does not have a method, the client gets the member's
-// error.
+// methods returns a handler for each method of the API. If a member does not implement a method, the client gets
+// the member's error.
 func (p *Proxy) methods() []rpc.Method {
 	inline := map[string]rpc.InlineHandler{
 		rangePath:      p.rangeKeys,

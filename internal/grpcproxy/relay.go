@@ -71,10 +71,10 @@ func (p *Proxy) send(c *rpc.Call, keep func(answer raw)) bool {
 	return one.send(request)
 }
 
-// send queues the request on p.express and reports whether it was accepted. With several endpoints the request requires
-// a leader, because a partitioned member would hold it until it times out. After a refusal, Answered sends it to the
-// next member. No leader is required for serializable ranges, or after so many refusals that no member seems to have
-// one.
+// send queues the request on p.express and reports whether it was accepted. With several endpoints the request
+// requires a leader, because a partitioned member would hold it until it times out. After a refusal, Answered sends
+// it to the next member. No leader is required for serializable ranges, or after two refusals per endpoint, which
+// suggest that no member has a leader.
 func (one *passing) send(request []byte) bool {
 	p, from := one.p, one.p.originOfCall(one.call)
 	block := from.block
@@ -134,7 +134,8 @@ func (one *passing) again() {
 	}
 }
 
-// ask passes a call on to a member, and the answer to the client. If finish is set, the client gets its result instead.
+// ask passes a call on to a member, and the answer to the client. If the function finish is set, it is called with
+// the answer, and the client gets what it returns.
 func (p *Proxy) ask(c *rpc.Call, finish func(ctx context.Context, answer raw) (raw, error)) {
 	held := int64(c.RetainedBytes())
 	if p.held.Add(held) > maxHeld {

@@ -19,8 +19,8 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// Roster has the proxies of a cluster: each puts its address under a common prefix, with a lease. Clients
-// that request the member list get the proxies, so they stay with the proxies.
+// Roster has the proxies of a cluster: each puts its address under a common prefix, with a lease. MemberList
+// returns the proxies, so clients that sync their endpoints do not switch to the members.
 type Roster struct {
 	// Prefix is where the proxies are registered; "" registers none.
 	Prefix string

@@ -22,7 +22,7 @@ type shared struct {
 	id      int64
 	start   int64 // the start revision; 0 for the current one
 	created bool
-	dead    bool // it was cancelled, and the member has not confirmed that
+	dead    bool // it was cancelled, by the proxy or the member, or the member refused it
 
 	last    int64 // the revision of the last delivered event; initially the start revision minus 1
 	reached int64 // all events up to this revision were delivered; progress responses raise it, too
@@ -119,11 +119,11 @@ func (g *group) detachLocked(w *watcher) {
 // leaderlessTime is the lifetime of a shared stream that was opened without requiring a leader.
 const leaderlessTime = 10 * time.Second
 
-// follow opens the shared stream, creates the watches anew, and hands out their responses.
+// follow opens the shared stream, recreates the watches on it, and distributes their responses.
 //
-// A partitioned member delivers no events. With several endpoints the stream therefore requires a leader, so that such
-// a member ends it. leaderless lifts that requirement when no member has had a leader for a while. The stream then
-// delivers at least past events.
+// A partitioned member delivers no events. With several endpoints the stream therefore requires a leader, so that
+// such a member ends it. leaderless lifts that requirement when no member has had a leader for a while. The stream
+// can then at least deliver past events.
 func (g *group) follow(leaderless bool) error {
 	ctx, end := context.WithCancelCause(g.ctx)
 	cancel := func() { end(nil) }

@@ -100,8 +100,8 @@ func (s space) inside(key []byte) []byte { return append([]byte(s), key...) }
 // outside removes the namespace from a key.
 func (s space) outside(key []byte) []byte { return bytes.TrimPrefix(key, []byte(s)) }
 
-// interval maps a client's key range into the namespace. For an empty key it returns an empty
-// range, which the member rejects. So the result never covers keys outside the namespace.
+// interval maps a client's key range into the namespace. For an empty key it returns an empty key and no range end,
+// which the member rejects. So the result never covers keys outside the namespace.
 func (s space) interval(key, end []byte) (from, to []byte) {
 	switch {
 	case len(key) == 0:
@@ -200,5 +200,5 @@ func (s space) leader(l *electionpb.LeaderKey, rename func([]byte) []byte) {
 	}
 }
 
-// fromEvent does the same as strip for the key of an event.
+// fromEvent removes the namespace from the current and the previous key-value pair of an event.
 func (s space) fromEvent(e *mvccpb.Event) { s.strip(e.Kv, e.PrevKv) }

@@ -59,7 +59,7 @@ func parseEndpoint(text string, secure bool) (endpoint, error) {
 	return e, nil
 }
 
-// parseEndpoints reads endpoints, which all use TLS or none does.
+// parseEndpoints parses a non-empty list of endpoints. It fails if some use TLS and others do not.
 func parseEndpoints(texts []string, secure bool) ([]endpoint, error) {
 	if len(texts) == 0 {
 		return nil, fmt.Errorf("no endpoints")
@@ -89,7 +89,7 @@ func state(endpoints []endpoint) resolver.State {
 	return s
 }
 
-// dial returns the connection to the members. Calls take turns among those that can be reached.
+// dial returns the connection to the members. Calls are distributed round-robin over the reachable members.
 // Endpoints may be replaced through the resolver.
 func dial(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, error) {
 	r := manual.NewBuilderWithScheme("members")

@@ -80,9 +80,9 @@ func (ws *watches) forgetLocked(g *group) {
 }
 
 const (
-	// budget limits the bytes of events queued on a client's stream. Above it the stream's watchers lag.
-	// controlBytes is extra room for answers to the client's requests. Above the sum, no request is
-	// read.
+	// budget limits the bytes of events queued on a client's stream. A watcher whose events do not fit lags, and
+	// catches up later. controlBytes is extra room for answers to the client's requests. While the backlog exceeds
+	// the sum of both, no request is read.
 	budget, controlBytes = 256 << 10, 64 << 10
 	// mostCatchUps is how many watchers of a client's stream catch up at once. Each has a stream of
 	// its own to the member.

@@ -22,7 +22,8 @@ import (
 	"etcd.alt/internal/web"
 )
 
-// webTimeout limits a call to a member for an HTTP request.
+// webTimeout limits a call to a member for an HTTP request. On --metrics-addr it also limits the TLS handshake and
+// the time to read a request's headers.
 const webTimeout = 5 * time.Second
 
 // Web returns the handler of health, metrics and, if profiles is set, the profiles of the process.

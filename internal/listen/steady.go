@@ -23,9 +23,9 @@ type steady struct {
 	logged atomic.Int64 // when the last line was logged, in Unix nanoseconds
 }
 
-// Steady returns l with an Accept that tries again after every error, with a growing pause,
-// until the listener is closed. Accept(2) reports errors of the network and temporary ones,
-// such as ENOBUFS, which do not concern the next connection.
+// Steady returns l with an Accept that tries again after every error, with a growing pause, until the listener is
+// closed. Retrying is useful because accept(2) also reports network errors and temporary errors, such as ENOBUFS,
+// that need not affect the next connection.
 func Steady(l net.Listener, logger *zap.Logger) net.Listener {
 	return &steady{Listener: l, logger: logger, closed: make(chan struct{})}
 }
