@@ -4,8 +4,8 @@
 //     checkpoint (Remaining). It has no time of expiry: that depends on the clock of
 //     the leader.
 //   - State is the mutable set of leases and the keys attached to each. It belongs to
-//     the state machine and is deterministic. Every batch writes it to the store,
-//     except for the attached keys, which are read from the index of the keys at start.
+//     the state machine and is deterministic. Every batch writes the changed leases to
+//     the store. The attached keys are not written; they are read from the key index at start.
 //   - A View is an immutable State, published together with the keys.
 //   - A Keeper is the leader's clock: it tracks when leases expire. It is a plain
 //     value without a clock, a goroutine or a lock of its own, so that it can be

@@ -44,8 +44,8 @@ const (
 	// burst is how early a checkpoint may be written, so that several share a request.
 	burst = 200 * time.Millisecond
 
-	// If a new leader finds at least piledUp leases, at most spread of them end within a
-	// second.
+	// If a new leader finds piledUp or more leases, it delays deadlines so that the number of leases that expire in
+	// any second does not exceed the constant spread.
 	piledUp = 1000
 	spread  = 750
 
@@ -59,8 +59,8 @@ const (
 	never = time.Duration(math.MaxInt64)
 )
 
-// Keeper is the leader's clock for the leases. All times are relative to the same moment. A
-// Keeper that is not promoted has no leases.
+// Keeper is the leader's clock for the leases. All times are durations since one fixed moment that the caller
+// chooses. A Keeper that is not promoted has no leases.
 type Keeper struct {
 	pace  Pace
 	term  uint64
@@ -82,11 +82,11 @@ type tenure struct {
 	deadline time.Duration // when the lease ends; it never decreases
 	logged   time.Duration // the remaining TTL in the log, as far as known
 	weight   int           // 1 + the number of keys while it is being revoked; else 0
-	// short means that the log has, or may soon have, less than the full TTL, so a renewal
-	// needs a checkpoint. writes counts the checkpoints that may have caused it.
+	// short means that the log has, or may soon have, less than the full TTL, so a renewal needs a checkpoint.
+	// writes counts the checkpoints that may have lowered the logged TTL.
 	short   bool
 	writes  uint32
-	slotted bool // at is the time of its next checkpoint
+	slotted bool // a checkpoint is scheduled, for the time in the field at
 
 	at    time.Duration // when Look examines the lease next; may be earlier than needed
 	place int           // index in the queue
@@ -168,7 +168,7 @@ func (k *Keeper) Promote(term uint64, v *View, now time.Duration) {
 	heap.Init(&k.queue)
 }
 
-// Demote forgets everything: another member leads.
+// Demote drops all state except the Pace. It is called when this member's leadership in a term has ended.
 func (k *Keeper) Demote() { *k = Keeper{pace: k.pace} }
 
 func newTenure(l Lease, deadline time.Duration) *tenure {
@@ -217,8 +217,8 @@ func (k *Keeper) applyYoung(changes []Change, now time.Duration) {
 	}
 }
 
-// heard records the remaining TTL in the log. If it is higher than before, the lease may need
-// attention earlier.
+// heard records the remaining TTL in the log. If that TTL is higher than before, the next checkpoint may be due
+// earlier.
 func (k *Keeper) heard(t *tenure, left time.Duration) {
 	t.logged = left
 	if at := t.next(); at < t.at && t.weight == 0 && !t.slotted {
@@ -246,8 +246,8 @@ const (
 	NeedsCheckpoint
 )
 
-// Renew gives a lease its full TTL again, and returns the TTL in seconds. mark is for
-// CheckpointApplied.
+// Renew gives a lease its full TTL again, and returns the TTL in seconds. If the result is NeedsCheckpoint, the
+// caller passes mark to CheckpointApplied.
 func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark uint32) {
 	t, known := k.held[id]
 	switch {
@@ -275,11 +275,10 @@ func (k *Keeper) mayBeReplaced(now time.Duration) bool {
 // ConfirmLeader records that this member is known to lead in Term now.
 func (k *Keeper) ConfirmLeader(now time.Duration) { k.confirmed = max(k.confirmed, now) }
 
-// CheckpointApplied records that a checkpoint with the full TTL was applied. mark is the result
-// of Renew. The lease is renewed again, because the checkpoint may have taken long: clients
-// count the TTL from the answer. The results are those of Renew. If another checkpoint of the
-// lease was written meanwhile, the log may again have less than the full TTL, and the lease
-// needs another checkpoint.
+// CheckpointApplied records that a checkpoint with the full TTL was applied. mark is the value that Renew returned.
+// The lease is renewed again, because the checkpoint may have taken a long time, and clients count the TTL from the
+// answer. The results are those of Renew. If another checkpoint of the lease was written meanwhile, the log may
+// again have less than the full TTL, and the lease needs another checkpoint.
 func (k *Keeper) CheckpointApplied(id int64, mark uint32, now time.Duration) (ttl int64, r Renewal, next uint32) {
 	if t, known := k.held[id]; known && t.writes == mark {
 		t.short = false

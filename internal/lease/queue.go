@@ -9,7 +9,8 @@ import (
 // queue is a heap of tenures, ordered by the time at which they need attention.
 type queue []*tenure
 
-// unpile delays the deadlines of leases so that at most spread of them expire within a second.
+// unpile delays the deadlines of leases so that the number that expire in any second does not exceed the constant
+// spread.
 func (q queue) unpile() {
 	slices.SortFunc(q, func(a, b *tenure) int { return cmp.Or(cmp.Compare(a.deadline, b.deadline), cmp.Compare(a.id, b.id)) })
 	for i := spread; i < len(q); i++ {

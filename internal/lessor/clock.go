@@ -17,8 +17,8 @@ type Clock struct {
 	mu  struct {
 		sync.Mutex
 		keeper *lease.Keeper
-		// ended has a channel for each expired lease that a client wants to renew. The channel
-		// is closed when the lease is gone, or when this member does not lead any more.
+		// ended has a channel for each expired lease that a client wants to renew. The channel is closed when the
+		// lease is gone, when revocations are blocked, or when this member no longer leads.
 		ended map[int64]chan struct{}
 	}
 	more chan struct{} // capacity 1; signals that more leases may be revoked now
@@ -27,8 +27,8 @@ type Clock struct {
 	ttls                               *histogram.Histogram // in ttlUnit
 }
 
-// ttlUnit stands for one second of a TTL in the histogram. The sum of the longest TTLs would
-// otherwise not fit into a Duration.
+// ttlUnit stands for one second of a TTL in the histogram. In real seconds, a sum of very long TTLs would overflow
+// a Duration.
 const ttlUnit = time.Microsecond
 
 // NewClock returns a Clock. now returns the time since some fixed moment. When this member

@@ -42,9 +42,9 @@ func (l *Lessor) Run() {
 	}
 }
 
-// tick proposes the due checkpoints and revocations, and reports whether there is more to do at
-// once. The results are proposed under the lock, so the log has them in the same order, and
-// they are valid in this term only.
+// tick proposes the due checkpoints and revocations, and reports whether there is more to do at once. It proposes
+// them under the lock, so the log has them in the order in which the Keeper decided on them. The proposals are
+// valid in this term only.
 func (l *Lessor) tick() (more bool) {
 	c := l.c.Clock
 	c.mu.Lock()

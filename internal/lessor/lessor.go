@@ -1,5 +1,5 @@
-// Package lessor renews leases and revokes expired ones. Only the leader does that; other
-// members ask it.
+// Package lessor renews leases and revokes expired ones. Only the leader does so; other members forward requests to
+// the leader.
 package lessor
 
 import (
@@ -19,8 +19,8 @@ type Config struct {
 	Replica  *replica.Replica
 	// View returns the published state.
 	View func() *machine.View
-	// Renew and TimeToLive ask the leader about a lease, at one of its peer URLs.
-	// errs.LeaseNotFound is a valid answer; after other errors they are called again.
+	// Renew and TimeToLive ask the leader about a lease, at one of its peer URLs. errs.LeaseNotFound is a final
+	// answer; after any other error the call is retried.
 	Renew      func(ctx context.Context, urls []string, id int64) (ttl int64, err error)
 	TimeToLive func(ctx context.Context, urls []string, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error)
 	// Stop is closed when the member stops.

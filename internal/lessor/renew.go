@@ -16,9 +16,9 @@ import (
 	"etcd.alt/internal/proposer"
 )
 
-// Renew renews a lease and returns its TTL in seconds: here if this member leads, otherwise at
-// the leader. Errors: errs.LeaseNotFound, also for an expired lease; errs.NoLeader, Timeout,
-// Canceled, Stopped, TimeoutWaitAppliedIndex.
+// Renew renews a lease and returns its TTL in seconds: here if this member leads, otherwise at the leader. Errors:
+// errs.LeaseNotFound, for an unknown or expired lease; errs.NoLeader, Timeout, Canceled, Stopped,
+// TimeoutWaitAppliedIndex.
 func (l *Lessor) Renew(ctx context.Context, id int64) (ttl int64, err error) {
 	if ttl, err = l.RenewHere(ctx, id); !errors.Is(err, errs.NotPrimaryLessor) {
 		return ttl, err
@@ -70,13 +70,13 @@ type Renewal struct {
 	mark    uint32
 }
 
-// maxForwarded limits the renewals of one RenewEach that wait at the same time.
+// maxForwarded limits how many renewals of one RenewEach call wait concurrently, for the leader or for the disk.
 const maxForwarded = 16
 
-// RenewEach renews leases, here or at the leader, and calls answer for each of them, one at a
-// time. A lease that does not exist gets a TTL of 0. Clients count the TTL from the answer, so a
-// renewal that waits, for the disk or for the leader, does not delay the answers to the others. The
-// first error ends the renewals that still wait.
+// RenewEach renews leases, here or at the leader, and calls answer for each of them, one at a time. A lease that
+// does not exist gets a TTL of 0. Renewals that must wait for the disk or the leader are answered after those that
+// are complete. Clients count the TTL from the answer, so a delayed answer would make them overestimate the time
+// left. The first error ends the renewals that still wait.
 func (l *Lessor) RenewEach(ctx context.Context, all []Renewal, answer func(*Renewal) error) error {
 	leads, err := l.renewAtOnce(ctx, all)
 	if err != nil {

@@ -132,8 +132,8 @@ func (p *path) flatten(to []*etcdserverpb.RequestOp) []*etcdserverpb.RequestOp {
 	return to
 }
 
-// Held returns about how many bytes the lists of operations take in memory while the answer
-// is read: those of ranges that are sorted or filtered.
+// Held estimates the bytes of memory that the listings for ops need while the answer is read. Only ranges that are
+// sorted or filtered count.
 func Held(v *mvcc.View, ops []*etcdserverpb.RequestOp) (n int64) {
 	for _, op := range ops {
 		if r := op.GetRequestRange(); r != nil {
@@ -152,6 +152,6 @@ type Largest struct {
 	changes int64
 }
 
-// Largest returns the largest request of the last Apply. The result belongs to the caller of
-// Apply. Its Data is nil if there was no request.
+// Largest returns the largest request of the last Apply. Only the caller of Apply may use the result. Data is nil
+// if the batch had no request.
 func (m *Machine) Largest() Largest { return m.largest }

@@ -21,8 +21,8 @@ type Login struct {
 	Index uint64
 }
 
-// logIn records a login. The proposing member has verified the password. It uses Login.Hash to
-// check that the password has not changed since.
+// logIn records a login. The proposing member has verified the password. That member uses Login.Hash to check that
+// the password has not changed since.
 func (m *Machine) logIn(r *etcdserverpb.InternalAuthenticateRequest, index uint64, res *Result) error {
 	users := m.auth.View()
 	if !users.Enabled {

@@ -89,7 +89,7 @@ func (m *Machine) applyChange(e *raftpb.Entry, wanted func(uint64) bool) (*raftp
 	return c, nil
 }
 
-// SaveMembers writes the members of a cluster, its alarms and versions into a store without any.
+// SaveMembers writes the members of a cluster, its alarms and versions into a store that has none of them yet.
 func SaveMembers(b *store.Batch, v *member.View) error {
 	for _, one := range v.Members {
 		if err := saveMember(b, one); err != nil {

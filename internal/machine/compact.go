@@ -6,8 +6,8 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// sweepVersions limits the versions of one Sweep to about a millisecond of work, because an
-// entry may wait for it.
+// sweepVersions limits the versions that one Sweep processes. This is about a millisecond of work, during which no
+// entry can be applied.
 const sweepVersions = 500
 
 // sweep is a compaction that is not swept yet, and that a caller waits for.

@@ -8,10 +8,9 @@ import (
 	"etcd.alt/internal/lease"
 )
 
-// Hash returns the hash of the replicated state: CRC-32C over the keyspace (see
-// mvcc.View.Hash), the members, the alarms, the version of the cluster and the leases. Members
-// of this implementation with equal states have equal hashes. wanted and the errors are those
-// of mvcc.View.HashWhile.
+// Hash returns the hash of the replicated state: CRC-32C over the keyspace (see mvcc.View.Hash), the members, the
+// alarms, the version of the cluster and the leases. Members of this implementation with equal states have equal
+// hashes. See mvcc.View.HashWhile for the function wanted and for the errors.
 func (v *View) Hash(wanted func() error) (uint32, error) {
 	keys, err := v.Keys.HashWhile(0, wanted)
 	if err != nil {

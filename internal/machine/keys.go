@@ -8,8 +8,8 @@ import (
 	"etcd.alt/internal/mvcc"
 )
 
-// onDisk returns nil and client errors unchanged. Any other error means that this member could
-// not read a value, and is made fatal.
+// onDisk returns err unchanged if it is nil or a client error. Any other error means that this member could not
+// read a value, and is made fatal.
 func onDisk(err error) error {
 	var e *errs.Error
 	if err == nil || errors.As(err, &e) {

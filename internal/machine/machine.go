@@ -53,8 +53,7 @@ type Result struct {
 	Swept <-chan struct{}
 }
 
-// Machine applies entries. Only one goroutine at a time may call Apply. View may be called by
-// several.
+// Machine applies entries. Only one goroutine at a time may call Apply. View is safe for concurrent use.
 type Machine struct {
 	store   *store.Store
 	keys    *mvcc.Update
@@ -92,8 +91,8 @@ type Options struct {
 	// Compaction, if set, is called when a compaction was applied, and again, with ended set to true,
 	// when all its garbage is deleted from the store. It must not block.
 	Compaction func(revision int64, ended bool)
-	// OnAuthChange, if set, is called with each new state of users and roles before it is
-	// published. So watches without permission end before they get any later event.
+	// OnAuthChange, if set, is called with each new state of users and roles before it is published. This lets
+	// watches that have lost a permission end before they get any later event.
 	OnAuthChange func(*auth.View)
 }
 
@@ -140,8 +139,8 @@ func Load(s *store.Store, keys *mvcc.Update) (*Loaded, error) {
 	return &Loaded{s, keys, leases, members, users, applied.Index}, nil
 }
 
-// Replace replaces the present state and publishes the new one. It must not run concurrently with
-// Apply. Callers that wait for a sweep of the old state are told that it has ended.
+// Replace replaces the present state and publishes the new one. It must not run concurrently with Apply. It closes
+// the Result.Swept channels of the old state's pending sweeps.
 func (m *Machine) Replace(l *Loaded) {
 	m.store, m.keys, m.leases, m.members, m.auth, m.durable, m.flushes = l.store, l.keys, l.leases, l.members, l.auth, 0, 0
 	for _, sweep := range m.sweeps {
@@ -316,9 +315,9 @@ func (e *fatalError) Error() string { return e.err.Error() }
 
 func (e *fatalError) Unwrap() error { return e.err }
 
-// isOfEtcd2 reports whether a request changes the store of etcd 2. Upstream members before 3.6
-// write their names and the version of the cluster there, and a converted log may have such
-// entries. This program writes both anew after a start.
+// isOfEtcd2 reports whether a request changes the store of etcd 2. Upstream members before 3.6 write their names
+// and the version of the cluster there, and a converted log may have such entries. This program writes both values
+// again after a start.
 func isOfEtcd2(r *etcdserverpb.InternalRaftRequest) bool {
 	const v2 = 2
 	for unknown := r.ProtoReflect().GetUnknown(); len(unknown) > 0; {

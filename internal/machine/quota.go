@@ -41,8 +41,8 @@ func costOfOps(ops []*etcdserverpb.RequestOp) (cost int64) {
 	return cost
 }
 
-// CopiedByPut returns about how many bytes a put writes in addition to its cost. With ignore_value it
-// writes the present value again.
+// CopiedByPut estimates how many bytes a put writes in addition to its cost. With ignore_value it writes the
+// present value again.
 func CopiedByPut(v *mvcc.View, r *etcdserverpb.PutRequest) int64 {
 	if !r.GetIgnoreValue() {
 		return 0
@@ -62,8 +62,8 @@ func CopiedByTxn(v *mvcc.View, r *etcdserverpb.TxnRequest) (most int64) {
 	return most
 }
 
-// Exceeded reports whether a request of this cost would exceed the quota if inUse bytes are
-// already used. A request without cost never does.
+// Exceeded reports whether a request of this cost would reach or exceed the quota if inUse bytes are already used.
+// A request without cost never does.
 func (q Quota) Exceeded(inUse, cost int64) bool {
 	return q > 0 && cost > 0 && inUse+cost >= int64(q)
 }

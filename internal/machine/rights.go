@@ -33,8 +33,8 @@ type Rights struct {
 	leases []int64 // leases that have already passed the check for write permission
 }
 
-// forbidden returns the reason to refuse a request, or nil. Requests without a case here are
-// only checked before their proposal.
+// forbidden returns the reason to refuse a request, or nil. Requests without a case here are checked only before
+// they are proposed.
 func (m *Machine) forbidden(r *etcdserverpb.InternalRaftRequest) error {
 	users := m.auth.View()
 	if !users.Enabled {
@@ -131,8 +131,8 @@ func (by *Rights) DeleteRange(r *etcdserverpb.DeleteRangeRequest) error {
 	return nil
 }
 
-// Lease checks a request that concerns a lease with all its keys. It needs the permission for
-// each of them, or the role root. An unknown lease needs none.
+// Lease checks a request that concerns a lease with all its keys. It needs the permission for each of these keys,
+// or the role root. A lease that does not exist needs no permission.
 func (by *Rights) Lease(right auth.Right, id int64) error {
 	if id == 0 {
 		return nil

@@ -85,15 +85,13 @@ func (k Kind) String() string {
 	}[k]
 }
 
-// Tally counts the work since the last TakeTally. Applying entries writes it and never reads
-// it.
+// Tally counts the work since the last TakeTally. It never affects the result of applying an entry.
 type Tally struct {
-	// Done counts the applied requests, and Refused those with an error, by Kind. A request
-	// that was refused with errs.NoSpace may have changed the state.
+	// Done counts the requests that succeeded, and Refused those that returned an error, by Kind. A request that
+	// was refused with errs.NoSpace may have changed the state.
 	Done, Refused [Kinds]uint64
-	// Ranges, Puts and Deletes count operations, also those of transactions. Txns counts the
-	// transactions with more than one operation. A delete is one operation for any number of
-	// keys.
+	// Ranges, Puts and Deletes count operations, including those in transactions. Txns counts the transactions with
+	// more than one operation. A delete is one operation for any number of keys.
 	Ranges, Puts, Deletes, Txns uint64
 	// PutBytes is the size of the written keys and values.
 	PutBytes uint64

@@ -31,8 +31,8 @@ type path struct {
 	nested    map[int]*path
 }
 
-// txn runs a transaction. Its comparisons, also those of nested transactions, see the state
-// before the transaction. All errors are found before the first change.
+// txn runs a transaction. Its comparisons, including those of nested transactions, see the state before the
+// transaction. All errors are found before the first change.
 func (m *Machine) txn(r *etcdserverpb.TxnRequest, room *mvcc.Room, res *Result) error {
 	now := m.keys.Now()
 	p, err := choose(now, r)
@@ -109,10 +109,9 @@ func choose(v *mvcc.View, r *etcdserverpb.TxnRequest) (*path, error) {
 	return p, nil
 }
 
-// checkPath returns the first error that the operations would have. gone has the keys that
-// earlier operations of the path delete: a put that keeps a value or a lease needs an existing
-// key. (Most such transactions are refused earlier. That check does not see that a delete of an
-// open range affects a put.)
+// checkPath returns the first error that the operations would have. gone has the keys that earlier operations of
+// the path delete: a put that keeps a value or a lease needs an existing key. (Most transactions that delete and
+// put the same key are refused earlier, but that check misses a delete of an open-ended range.)
 func (m *Machine) checkPath(now *mvcc.View, p *path, gone *mvcc.Ranges) error {
 	for i, op := range p.ops {
 		var err error

@@ -49,9 +49,9 @@ func newChange(kind raftpb.ConfChangeType, context change) (*raftpb.ConfChange, 
 	return &raftpb.ConfChange{Type: kind.Enum(), NodeId: proto.Uint64(context.ID), Context: b}, nil
 }
 
-// Change decodes and validates the configuration change in the data of an entry. It returns the
-// next view and the change for raft. If the change is refused, its node id is 0 and err has the
-// reason. maxLearners bounds the learners of a cluster and must be the same on every member.
+// Change decodes and validates the configuration change in the data of an entry. It returns the next view and the
+// change for raft. If the change is refused, its node id is 0 and err has the reason. If the data cannot be
+// decoded, next and c are nil. maxLearners bounds the learners of a cluster and must be the same on every member.
 func (v *View) Change(data []byte, maxLearners int) (next *View, c *raftpb.ConfChange, err error) {
 	c = &raftpb.ConfChange{}
 	if err := proto.Unmarshal(data, c); err != nil {
@@ -65,10 +65,10 @@ func (v *View) Change(data []byte, maxLearners int) (next *View, c *raftpb.ConfC
 	return next, c, nil
 }
 
-// Decide returns the view after a configuration change, or the reason for which the change is
-// refused. Errors: errs.MemberExist, errs.MemberNotFound (also for a removed member),
-// errs.PeerURLExist, errs.MemberNotLearner, errs.TooManyLearners, and errs.MemberNotEnoughStarted for
-// the removal of the last voter. Raft would panic on that removal, and again at every replay.
+// Decide returns the view after a configuration change, or the reason for which the change is refused. Errors:
+// errs.MemberExist, errs.MemberNotFound (for an unknown or removed member), errs.PeerURLExist,
+// errs.MemberNotLearner, errs.TooManyLearners, and errs.MemberNotEnoughStarted for the removal of the last voter.
+// Raft would panic on that removal, and again at every replay.
 func (v *View) Decide(c *raftpb.ConfChange, maxLearners int) (*View, error) {
 	id := c.GetNodeId()
 	if v.IsRemoved(id) {

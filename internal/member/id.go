@@ -19,7 +19,7 @@ func ID(peerURLs []string, salt string) uint64 {
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// LaterSalt returns the salt of a member that is added at a time, in seconds since 1970.
+// LaterSalt returns the salt of a member that is added at the given Unix time, in seconds.
 func LaterSalt(unix int64) string { return strconv.FormatInt(unix, 10) }
 
 // ClusterID returns the id of a cluster from the ids of its initial members.
@@ -34,9 +34,8 @@ func ClusterID(ids []uint64) uint64 {
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// NewID returns the id of a member that is added at a time, in seconds since 1970. Ids are never
-// used again. If a member with the same URLs was removed in the same second, the next second is
-// used as the salt.
+// NewID returns the id of a member that is added at the given Unix time, in seconds. Ids are never reused. If a
+// member with the same URLs was removed in the same second, the next second is used as the salt.
 func (v *View) NewID(peerURLs []string, unix int64) uint64 {
 	for {
 		id := ID(peerURLs, LaterSalt(unix))
