@@ -41,7 +41,7 @@ func New(lanes int, bounds []time.Duration) *Histogram {
 	return &Histogram{lanes: make([]lane, lanes), bounds: bounds}
 }
 
-// Observe counts one duration. The argument on selects the lane, modulo the number of lanes.
+// Observe counts one duration. The first argument selects the lane, modulo the number of lanes.
 func (h *Histogram) Observe(on uint32, d time.Duration) { h.ObserveMany(on, d, 1) }
 
 // ObserveMany counts n durations, d each.
@@ -67,7 +67,7 @@ type Counts struct {
 	Sum     time.Duration
 }
 
-// Counts reads the histogram. Durations that are observed meanwhile may be missing.
+// Counts reads the histogram. Durations that are observed during the call may be missing.
 func (h *Histogram) Counts() Counts {
 	c := Counts{Bounds: h.bounds, Buckets: make([]uint64, len(h.bounds))}
 	for i := range h.lanes {

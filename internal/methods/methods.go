@@ -5,7 +5,7 @@ package methods
 // Method is a row of Table.
 type Method struct {
 	Access Access
-	// Learner means that a learner answers the RPC. Range refuses linearizable reads there.
+	// Learner means that a learner answers the RPC. On a learner, Range still refuses linearizable reads.
 	Learner bool
 	// HTTP has the paths of the JSON gateway. Each is a POST with the whole request as its
 	// body. Without a path the RPC is available over gRPC only.
@@ -24,13 +24,12 @@ const (
 	OptionalToken
 	// KnownUser requires a known user.
 	KnownUser
-	// Root requires the role root. The check uses the state of this member, and is repeated
-	// after a barrier before a call is denied.
+	// Root requires the role root. The check uses the state of this member. If it fails, it is repeated after a
+	// barrier, and only then is the call denied.
 	Root
-	// RootLinearizable requires the role root, too, for changes of the cluster, its users and its
-	// roles. When these are applied, members check only the name of the user, or nothing. So the
-	// check follows a barrier: this member then knows of every permission that was revoked, and
-	// of every password that was changed, before the call.
+	// RootLinearizable requires the role root, too, for changes of the cluster, its users and its roles. When these
+	// are applied, members check only the name of the user, or nothing. So the check runs after a barrier: this
+	// member has then applied every revocation of a permission and every password change that preceded the call.
 	RootLinearizable
 	// PerKey requires a known user. The method then checks the keys or names in the request, in
 	// the view from which it answers.

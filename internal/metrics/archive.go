@@ -2,8 +2,8 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Archive adds the families of the archive. last returns the newest entry in it, and pending the
-// number of applied entries that it does not have yet. Both return 0 without an archive.
+// Archive adds the families of the archive. The function last returns the index of the newest archived entry, and
+// pending returns the number of applied entries that are not archived yet. Both return 0 without an archive.
 func (r *Registry) Archive(last, pending func() uint64) {
 	r.registry.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{

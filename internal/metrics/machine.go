@@ -28,18 +28,17 @@ type Machine struct {
 	sweeping time.Time // when the sweep of the oldest compaction began; zero if none is running
 }
 
-// Machine wraps m so that its work is counted in r. It may be called for one member only. If
-// a batch of entries takes longer than limit, it counts as slow, and slow is called with the
-// number of entries and the index of the last one.
+// Machine wraps m so that its work is counted in r. It may be called for one member only. If a batch of entries
+// takes longer than limit, it counts as slow, and the function slow is called with the duration, the number of
+// entries and the index of the last one.
 func (r *Registry) Machine(m *state.State, limit time.Duration, slow func(took time.Duration, entries int, index uint64)) *Machine {
 	counted := &Machine{State: m, r: r, limit: limit, slow: slow}
 	counted.answered = counted.answer
 	return counted
 }
 
-// Apply does the same as State.Apply. It reads the clock twice for a batch: before it is
-// applied, and before the first answer. All entries of the batch count with the same share of
-// the time.
+// Apply does the same as State.Apply. It reads the clock twice for a batch: before it is applied, and before the
+// first answer. The time is divided equally among the entries of the batch.
 func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done func(id uint64, result any, err error)) (changes []*raftpb.ConfChange, conf *raftpb.ConfState, err error) {
 	m.began, m.took, m.done = time.Now(), 0, done
 	changes, conf, err = m.State.Apply(entries, wanted, m.answered)

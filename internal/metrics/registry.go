@@ -17,8 +17,8 @@ type Registry struct {
 	health   *health
 }
 
-// New returns a registry with the metrics of the process and those that it counts itself.
-// version is that of the server.
+// New returns a registry with the metrics of the process and those that the Registry counts itself. version is the
+// server's version.
 func New(version string) *Registry {
 	r := &Registry{registry: prometheus.NewRegistry(), health: newHealth(), disk: newDisk(), applied: newApplied()}
 	r.registry.MustRegister(

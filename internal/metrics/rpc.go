@@ -10,7 +10,7 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// calls exports the counters that the RPC engine has anyway, so that nothing is counted twice.
+// calls exports the RPC engine's own counters, so that calls need not be counted a second time.
 type calls struct {
 	stats   func() rpc.Stats
 	latency bool
