@@ -9,7 +9,7 @@ import (
 // watches exports the counters of a hub.
 type watches struct{ stats func() watch.Stats }
 
-// Watch adds the families of a hub.
+// Watch registers the metric families of a watch hub.
 func (r *Registry) Watch(stats func() watch.Stats) { r.registry.MustRegister(&watches{stats}) }
 
 var (

@@ -81,8 +81,7 @@ func (c *cache) wants(v *version) bool {
 	return c.mu.misses%admitEvery == 0
 }
 
-// put caches kv, which was read from the store, as the value of v. The cache owns kv from then
-// on.
+// put caches kv, which was read from the store, as the value of v. The cache takes ownership of kv.
 func (c *cache) put(v *version, kv []byte) {
 	if int64(len(kv))+valueOverhead > c.budget.Load() {
 		return

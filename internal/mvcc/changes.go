@@ -10,12 +10,12 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// Changes calls fn for each change in the store from the revision from on, in order, up to the
-// revision of the view. It stops early at the limit revisions, at the limit bytes (the size of
-// the records), or when fn has returned false, but never within a revision. next is the
-// revision to continue with.
+// Changes calls fn, in order, for each stored change with a revision in [from, v.Revision]. The arguments
+// revisions and bytes limit the number of revisions and the total size of the records. Changes stops early at
+// either limit, or when fn has returned false, but never within a revision. next is the revision to continue
+// with.
 //
-// The Change is valid until fn returns, with its record and key. Errors:
+// The Change, including its record and key, is valid only until fn returns. Errors:
 // errs.Compacted if the history since from is incomplete, or a failure of the
 // store, such as store.ErrReplaced.
 func (v *View) Changes(from int64, revisions, bytes int, fn func(*Change) bool) (next int64, err error) {
@@ -25,8 +25,8 @@ func (v *View) Changes(from int64, revisions, bytes int, fn func(*Change) bool) 
 	last := min(v.Revision, from+int64(revisions)-1)
 	records := v.keyspace.store.Records(store.Revision{Main: from}, store.Revision{Main: last + 1})
 	defer records.Close()
-	// The cursor reads a snapshot of the store, without the records that were swept
-	// before.
+	// The cursor reads a snapshot of the store, so only a sweep that began before it was opened can have
+	// removed records.
 	if from < v.Compacted || from < v.keyspace.sweeping.Load() {
 		return 0, errs.Compacted
 	}

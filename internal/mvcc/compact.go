@@ -13,8 +13,8 @@ type garbage struct {
 	// replaced has versions that have replaced an older one. The older one becomes due when the
 	// compacted revision reaches the version.
 	replaced queue[replaced]
-	// tombstones become due when the compacted revision is above them. A tombstone at the
-	// compacted revision is kept, for watchers that begin there.
+	// tombstones become due when the compacted revision is above them. A tombstone at the compacted revision
+	// is kept for watchers that start at that revision.
 	tombstones queue[tombstone]
 	// The running totals of the two queues, up to the last element that a compaction has made due.
 	replacedTotal, tombstoneTotal int64
@@ -22,8 +22,8 @@ type garbage struct {
 	compactions []compaction
 }
 
-// replaced is a version that has replaced another one. total is the size of the replaced
-// records, of this version and of all that were pushed before it.
+// replaced is a version that has replaced another one. total is a running sum: the size of the records
+// replaced by this version and by all versions pushed before it.
 type replaced struct {
 	version *version
 	total   int64
@@ -96,8 +96,8 @@ type compaction struct {
 	hashing  *hashing
 }
 
-// Compact deletes the history before revision. Reads of it fail from the next Publish on, and
-// Sweep frees its space. Errors: errs.Compacted, errs.FutureRev.
+// Compact deletes the history before revision. After the next Publish, reads of that history fail. Sweep
+// frees its space. Errors: errs.Compacted, errs.FutureRev.
 func (u *Update) Compact(revision int64) error {
 	switch {
 	case revision <= u.compacted:
@@ -206,7 +206,7 @@ func (u *Update) SweptTo() int64 {
 	return u.compacted
 }
 
-// SweepDue reports whether compactions have left work, for now or for later.
+// SweepDue reports whether any compaction is not fully swept, even if a pin blocks the sweep for now.
 func (u *Update) SweepDue() bool { return len(u.garbage.compactions) > 0 }
 
 // due reports whether a sweep up to c has work.

@@ -14,7 +14,6 @@
 //   - An Update is the keyspace with the changes of the open batch. Only the state machine uses it.
 //     At the end of a batch it writes the changes to the store and publishes a new View.
 //
-// The store has values as encoded KeyValue messages, which are copied into replies unchanged. A
-// bounded cache keeps the values in use. They are attached to the versions, so that a hit needs no
-// lookup.
+// The store has values as encoded KeyValue messages, which are copied into replies unchanged. A bounded cache
+// keeps recently used values. Each is attached to its version, so that a hit needs no lookup.
 package mvcc

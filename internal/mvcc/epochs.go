@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// epochLen is the largest number of changes in an epoch. An epoch is also closed
-	// when its keys have epochBytes bytes. Then its changes are sorted, on the
-	// goroutine that applies entries, which takes a few milliseconds.
+	// epochLen is the largest number of changes in an epoch. An epoch is also closed when its keys have
+	// epochBytes bytes. Closing sorts its changes, which takes a few milliseconds on the goroutine that
+	// applies entries.
 	epochLen   = 4096
 	epochBytes = 1 << 20
 	// keptEpochs limits the changes in memory to a quarter of a million, of about 50
@@ -18,9 +18,8 @@ const (
 	keptBytes  = 32 << 20
 )
 
-// epochs has the latest creations and deletions of keys. With them, the number of keys at a
-// recent revision can be computed without a walk. The value in a View is immutable, while the
-// value in the Update grows.
+// epochs has the latest creations and deletions of keys. With them, the number of keys at a recent revision
+// can be computed without a walk. A View has an immutable copy; only the Update's copy grows.
 type epochs struct {
 	// floor is the lowest revision since which all changes are known.
 	floor  int64

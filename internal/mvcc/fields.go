@@ -14,7 +14,7 @@ import (
 type Output interface {
 	// Buffer returns an empty buffer with room for n bytes. It may wait until the client has read.
 	Buffer(n int) ([]byte, error)
-	// Send sends the next piece, in a buffer from Buffer, and owns it from then on.
+	// Send sends the next piece, which must be in a buffer from Buffer. It takes ownership of b.
 	Send(b []byte) error
 }
 

@@ -27,14 +27,15 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // each record that a compaction at Compacted leaves, in the order of the revisions. It does
 // not depend on the progress of the sweep.
 //
-// For the last compacted revisions it returns the hash from before the compaction. These
-// hashes are kept in memory. Errors: errs.Compacted, errs.FutureRev, errs.TooManyRequests,
+// For the revision of a recent compaction (up to keptHashes of them), it returns the hash from before that
+// compaction. These hashes are kept in memory. Errors: errs.Compacted, errs.FutureRev, errs.TooManyRequests,
 // ErrStale, or a failure of the store.
 func (v *View) Hash(revision int64) (Hash, error) {
 	return v.HashWhile(revision, func() error { return nil })
 }
 
-// HashWhile is like Hash. It calls wanted about once a millisecond, and returns its first error.
+// HashWhile is like Hash. It calls wanted before each step, about once a millisecond. If wanted returns an
+// error, HashWhile stops and returns it.
 func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 	if revision > 0 {
 		switch kept, under := v.keyspace.hashes.find(revision); {
@@ -115,8 +116,8 @@ func (v *View) anyLive(revision int64) bool {
 	return found
 }
 
-// Limits of a step: the bytes of its records, and the visited revisions. Some of these may be
-// missing in the store and still cost a visit.
+// Limits of a step: the bytes of its records, and the number of revisions it covers. A revision counts even
+// if the store has no record for it.
 const (
 	hashBytes  = 1 << 20
 	hashWindow = 4096
@@ -186,7 +187,7 @@ type hashes struct {
 }
 
 // find returns the hash for the compaction at revision, or the view from which it will be
-// computed. Without either, both are nil.
+// computed. Both results are nil if neither exists.
 func (h *hashes) find(revision int64) (*Hash, *View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -12,7 +12,7 @@ type keys struct {
 // share returns keys with the same memory. Afterwards only the result may be changed.
 func (k *keys) share() keys { return keys{k.bytes, k.ends, true} }
 
-// unshare copies shared memory, with space for n more keys that have size bytes together.
+// unshare copies shared memory, with room for n more keys totalling size bytes.
 func (k *keys) unshare(n, size int) {
 	if k.shared {
 		*k = k.clone(0, k.len(), n, size)
@@ -90,8 +90,7 @@ func (k *keys) remove(i int) {
 // reset removes all keys and keeps the memory, which must not be shared.
 func (k *keys) reset() { k.bytes, k.ends = k.bytes[:0], k.ends[:0] }
 
-// clone copies the keys from the index begin to the index end. The copy has room for n more keys, with size
-// bytes together.
+// clone copies the keys with indexes in [begin, end). The copy has room for n more keys totalling size bytes.
 func (k *keys) clone(begin, end, n, size int) keys {
 	c := keys{bytes: make([]byte, 0, int(k.begin(end)-k.begin(begin))+size), ends: make([]uint32, 0, end-begin+n)}
 	for i := begin; i < end; i++ {

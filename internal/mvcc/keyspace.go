@@ -79,8 +79,8 @@ func (k *Keyspace) load(v *version) ([]byte, error) {
 	return kv, err
 }
 
-// aloneBelow is the least number of records that is worth a goroutine. loadMany uses two
-// goroutines from twice that number on.
+// aloneBelow is the smallest number of records that is worth a goroutine. loadMany uses two goroutines if at
+// least twice as many records are not cached.
 const aloneBelow = 64
 
 // loadMany reads the records of a part of a list. It caches a record only if it is the only one,
@@ -109,10 +109,10 @@ func (k *Keyspace) loadMany(list []found) error {
 // fewTurns is how many lists may read the disk at the same time, unless GOMAXPROCS is higher.
 const fewTurns = 4
 
-// loadInTurn is like loadMany, for lists of any length. Only a few lists read the disk at the same
-// time, so that a thousand of them do not delay all other reads. It waits for a turn, and then
-// calls turn, if that is set. If done is closed before, it returns context.Canceled. The records
-// are in buf, or in the larger buffer that it returns.
+// loadInTurn is like loadMany, for lists of any length. At most max(fewTurns, GOMAXPROCS) lists read the disk
+// at the same time, so that a thousand of them do not delay all other reads. If any record is not cached,
+// loadInTurn waits for a slot and then calls the turn callback, if set. If done is closed first, it returns
+// context.Canceled. The records are in buf, or in the larger buffer that it returns.
 func (k *Keyspace) loadInTurn(list []found, done <-chan struct{}, turn func(), buf []byte) ([]byte, error) {
 	cold := k.warm(list)
 	if len(cold) == 0 {

@@ -7,8 +7,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// Room limits the reads for an answer: the bytes of its records, and the visited entries of the
-// index.
+// Room is the remaining budget for reading an answer: bytes of records, and index entries to visit.
 type Room struct {
 	Bytes, Visits int64
 }
@@ -34,8 +33,7 @@ func (r *Room) take(n int64) bool {
 	return true
 }
 
-// Fits reports whether the answer to a request fits into room, and subtracts its size. A
-// request that does not fit changes nothing.
+// Fits reports whether the answer to a request fits into room. If it does, Fits subtracts its size from room.
 func (v *View) Fits(q *etcdserverpb.RangeRequest, room *Room) bool {
 	rev, left := v.Revision, *room
 	if q.Revision > 0 {
@@ -69,7 +67,7 @@ func (v *View) Fits(q *etcdserverpb.RangeRequest, room *Room) bool {
 			most--
 		}
 		fits = left.take(sizeFor(q, key, ver))
-		return fits && most >= 0 // sorting reads one key more than the limit
+		return fits && most >= 0 // Range collects one key more than the limit
 	})
 	if fits {
 		*room = left
@@ -103,8 +101,8 @@ func (v *View) Held(q *etcdserverpb.RangeRequest) int64 {
 	return n
 }
 
-// Read answers a range in the view if the records fit into room. Otherwise they are listed in
-// Later. The list may use budget bytes of memory, as for List.
+// Read answers a range in the view if the records fit into room. Otherwise they are listed in Result.Later.
+// The list may use *budget bytes of memory, as for List, and Read subtracts the bytes that it uses.
 func (v *View) Read(q *etcdserverpb.RangeRequest, room *Room, budget *int) (Result, error) {
 	if v.Fits(q, room) {
 		return v.Range(q)
@@ -143,7 +141,7 @@ func (u *Update) Read(q *etcdserverpb.RangeRequest, room *Room) (Result, error) 
 	if q.Revision > 0 {
 		l.revision, l.holds = q.Revision, q.Revision
 	} else {
-		// The tree has this count now, but not when the listing is read.
+		// Count now: by the time the listing is read, the tree's counts may include later changes.
 		l.Count, l.counted = int64(now.count(l.span, now.Revision)), true
 		l.before = uint32(u.sub)
 	}
@@ -213,9 +211,8 @@ func (u *Update) attach(v *View) {
 	u.later = u.later[:0]
 }
 
-// Hold keeps the records that listings of an Update need, until release is called. It must be
-// called before the next sweep of the Update. The number of holds is not limited, because a
-// write must get its answer.
+// Hold keeps the records that listings of an Update need, until release is called. Hold must be called before
+// the next sweep of the Update. The number of holds is not limited, because a write must get its answer.
 func Hold(listings []*Listing) (release func()) {
 	one := listings[0].view.keyspace.pins.hold(oldest(listings))
 	return give(listings, one)

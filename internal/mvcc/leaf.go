@@ -10,8 +10,9 @@ import (
 // new key takes the next free slot, which no published copy of the leaf reads. So all copies share the slots,
 // and an insertion copies only the node. The methods in this file take the rank of a key, not its slot.
 
-// A leaf without a free slot is copied. The copy gets freeSlots slots, and at most freeBytes for their keys. So a leaf
-// is copied about twice between two splits. More slots would waste memory, and more copies would fragment the heap.
+// A leaf without a free slot is copied. The copy gets up to freeSlots free slots, with room for the new key
+// and at most freeBytes for further keys. So a leaf is copied about twice between two splits. More slots
+// would waste memory, and more copies would fragment the heap.
 const (
 	freeSlots = 17
 	freeBytes = 1 << 10
@@ -73,8 +74,8 @@ func (n *node) removeKey(i int) {
 	}
 }
 
-// takeSlots gives n new slots with the keys of a leaf from the rank begin to the rank end. from may be n.
-// The new slots have room for extraKeys more keys, which have extraBytes together.
+// takeSlots replaces the slots of n with copies of those keys of from that have a rank in [begin, end). from
+// may be n itself. The new slots have room for extraKeys more keys totalling extraBytes.
 func (n *node) takeSlots(from *node, begin, end, extraKeys, extraBytes int) {
 	bytes := extraBytes
 	for i := begin; i < end; i++ {

@@ -10,16 +10,16 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// maxPins limits the readers that delay the sweep at the same time, and so their memory: one
-// portion each. maxHeavy limits those with more memory: sorted or filtered lists, and lists
+// maxPins limits how many readers may delay the sweep at the same time. That also bounds their memory, since
+// each holds one portion. maxHeavy limits the readers that hold more: sorted or filtered lists, and lists
 // with large portions.
 const (
 	maxPins  = 1024
 	maxHeavy = 64
 )
 
-// pins has the revisions that slow readers need. The sweep stays below the oldest one.
-// Compactions do not wait for it.
+// pins has the revisions that slow readers need. The sweep does not go past the oldest one. A pin delays only
+// the sweep, not the compaction itself.
 type pins struct {
 	mu struct {
 		sync.Mutex
@@ -28,7 +28,7 @@ type pins struct {
 	}
 }
 
-// pin keeps the sweep below the revision of one reader.
+// pin keeps the sweep from going past the revision of one reader.
 type pin struct {
 	revision int64
 	heavy    bool
@@ -73,7 +73,7 @@ func (p *pins) remove(one *pin) {
 	delete(p.mu.at, one)
 }
 
-// below returns the oldest pinned revision, or c if that is lower.
+// below returns the minimum of c and all pinned revisions.
 func (p *pins) below(c int64) int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,8 +102,8 @@ type Listing struct {
 	list   []found
 	walked bool
 
-	// counted means that Update.Read has set Count already, and measured that Count, More and Size are
-	// all set. before becomes View.before. holds is the revision to pin.
+	// If counted is true, Update.Read has already set Count. If measured is true, Count, More and Size are
+	// all set. The field before is copied to View.before, and holds is the revision to pin.
 	counted, measured bool
 	before            uint32
 	holds             int64
@@ -112,7 +112,7 @@ type Listing struct {
 	turn func()
 }
 
-// foundBytes is about the memory of an element of a list.
+// foundBytes is the approximate size in memory of one element of a list.
 const foundBytes = 64
 
 // List begins to answer a request. It may read the disk if the request sorts by value. If the list
@@ -160,8 +160,7 @@ func (l *Listing) Close() {
 	}
 }
 
-// Measure computes Count, More and Size of a listing of an Update. It uses as much memory as the
-// request needs.
+// Measure computes Count, More and Size of a listing of an Update. Unlike List, it has no memory budget.
 func (l *Listing) Measure() error { return l.measure(math.MaxInt) }
 
 // Records returns the number of records that Each reads. The listing must be measured.
@@ -277,7 +276,7 @@ func (l *Listing) walk(fn func(found) error) error {
 
 // Each reads the records, in the order of the answer. They are shared and must not be changed.
 // It stops at the first error of fn or of the store. If the revision is not pinned, it may
-// return errs.Compacted or ErrStale. The records so far are then invalid.
+// return errs.Compacted or ErrStale. The records already passed to fn are then invalid.
 func (l *Listing) Each(fn func(record []byte) error) error {
 	err := l.each(fn)
 	if l.pin == nil {

@@ -151,7 +151,7 @@ type indexReader struct {
 	keys    []byte
 }
 
-// read reads the entries from ≤ revision < to. Values are not touched.
+// read reads the entries with revisions in [from, to). Values are not touched.
 func (r *indexReader) read(from, to store.Revision) error {
 	entries := r.store.Entries(from, to)
 	defer entries.Close()

@@ -31,8 +31,8 @@ func (q *queue[T]) last() *T {
 	return &c[len(c)-1]
 }
 
-// lastOf returns the last element for which holds returns true, nil for none. holds must be
-// true for a prefix of the queue, and false for the rest. It takes logarithmic time.
+// lastOf returns the last element that satisfies the predicate holds, or nil if there is none. The predicate
+// must be true for a prefix of the queue, and false for the rest. The search takes logarithmic time.
 func (q *queue[T]) lastOf(holds func(*T) bool) *T {
 	if q.empty() || !holds(q.front()) {
 		return nil

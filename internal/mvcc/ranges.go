@@ -9,7 +9,7 @@ import (
 // logarithmic time for any number of ranges. The zero value is empty. It aliases its arguments.
 type Ranges struct {
 	points map[string]struct{}
-	// All keys from this one on are in the set, if hasFrom is set.
+	// If hasFrom is true, the set contains every key >= from.
 	from    string
 	hasFrom bool
 	// runs has sorted lists of disjoint intervals. Each list is at least twice as long as the

@@ -97,8 +97,8 @@ func (t tree) below(key string) int {
 	return total
 }
 
-// ascend calls fn for each key from lo on, in key order, with its newest version, until fn
-// returns false. Deleted keys are included. The keys alias the tree, which never changes.
+// ascend calls fn for each key from lo on, in key order, with its newest version, until fn returns false.
+// Deleted keys are included. The keys alias the tree's memory; those of a published tree never change.
 func (t tree) ascend(lo string, fn func(key string, head *version) bool) { t.root.ascend(lo, fn) }
 
 func (n *node) ascend(lo string, fn func(string, *version) bool) bool {
@@ -126,7 +126,8 @@ type writer struct {
 
 func newWriter() *writer { return &writer{root: &node{gen: 1}, gen: 1} }
 
-// publish returns the present tree, at revision. Later changes do not affect it.
+// publish returns the present tree, at revision. Later changes may add newer versions to its items, but do
+// not affect its keys or live counts.
 func (w *writer) publish(revision int64) tree {
 	w.gen++
 	return tree{root: w.root, revision: revision}
@@ -152,7 +153,7 @@ func (w *writer) own(n *node) *node {
 	return &c
 }
 
-// part returns a new node with copies of the keys and children of n from the index begin to the index end.
+// part returns a new node with copies of the keys and children of n that have an index in [begin, end).
 func (w *writer) part(n *node, begin, end int) *node {
 	c := &node{gen: w.gen}
 	if n.leaf() {
@@ -203,8 +204,8 @@ func (w *writer) insert(key string, v *version) {
 	}
 }
 
-// insertInto inserts below n, which belongs to the writer. If n is full, it keeps the left part
-// and returns the right one. The first key of the right part is its bound.
+// insertInto inserts below n, which belongs to the writer. If n overflows, it is split: n keeps the left
+// part, and insertInto returns the right one. The first key of the right part is its bound.
 func (w *writer) insertInto(n *node, key string, v *version) (right *node) {
 	if v.live() {
 		n.live++
@@ -234,9 +235,9 @@ func (n *node) full() bool {
 	return n.keys.len() > fanout || (n.keys.len() >= 4 && n.keys.size() > fatNode)
 }
 
-// split leaves the left part of n in place and returns the right one. Each has a half. If atEnd
-// is set, as when keys arrive in order, the right part has only the last child, so that the left
-// parts stay full.
+// split leaves the left part of n in place and returns the right one. Normally each part gets half of the
+// keys. If atEnd is set, as when keys arrive in order, the right part gets only the last key or child, so
+// that the left parts stay full.
 func (w *writer) split(n *node, atEnd bool) *node {
 	m := n.keys.len() / 2
 	if atEnd {
@@ -256,8 +257,8 @@ func (w *writer) remove(key string) {
 	}
 }
 
-// removeFrom removes a key below n, which belongs to the writer. An empty child is removed. A
-// child is merged into its left neighbour if both fill at most half a node.
+// removeFrom removes a key below n, which belongs to the writer. An empty child is removed unless it is the
+// only one. A child is merged into its left neighbour if together they fill at most half a node.
 func (w *writer) removeFrom(n *node, key string) {
 	if n.leaf() {
 		if _, i, ok := n.place(key); ok {
@@ -279,7 +280,8 @@ func (w *writer) removeFrom(n *node, key string) {
 	}
 }
 
-// merge appends the keys and children of the right neighbour, which has this bound in the parent.
+// merge appends the keys and children of the right neighbour to n. bound is the neighbour's bound in the
+// parent.
 func (n *node) merge(right *node, bound string) {
 	n.live += right.live
 	for i := range right.heads {

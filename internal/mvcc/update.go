@@ -27,7 +27,7 @@ type Move struct {
 	From, To int64
 }
 
-// Moves returns the keys that have got another lease since the last call, in order. After Load
+// Moves returns the keys that have changed leases since the last call, in order. After Load
 // it returns all keys with leases. The slice is valid until the next change.
 func (u *Update) Moves() []Move {
 	moves := u.moves
@@ -37,9 +37,9 @@ func (u *Update) Moves() []Move {
 	return moves
 }
 
-// Update is the keyspace with the changes that are not published yet. Only the state machine
-// uses it. It applies entries, and ends each with End. Then it writes the changes to the store
-// with Save, and calls Publish when they are committed.
+// Update is the keyspace with the changes that are not published yet. Only the state machine uses it. The
+// state machine applies entries, and calls End after each. Then it writes the changes to the store with Save,
+// and calls Publish when they are committed.
 //
 // Readers of published views do not see its changes.
 type Update struct {
@@ -200,8 +200,8 @@ func (u *Update) hang(key string, v, old *version) {
 	u.garbage.push(key, v, old)
 }
 
-// DeleteRange deletes the keys of a range and returns how many there were. If room is set,
-// it returns their records, too.
+// DeleteRange deletes the keys of a range and returns how many there were. If room is not nil, it returns
+// their records, too.
 func (u *Update) DeleteRange(key, end []byte, room *Room) (deleted int64, records Records, err error) {
 	now := u.Now()
 	list := now.collect(newSpan(key, end), now.Revision, 0)

@@ -7,7 +7,7 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// version is one state of one key. When it is in a tree, only cached and older change. There
+// version is one state of one key. Once it is in a tree, only the fields cached and older change. There
 // is a version for each record of the store, so its size is kept to 48 bytes.
 type version struct {
 	main   int64 // mod_revision

@@ -107,8 +107,8 @@ func (v *View) RangeCached(r *etcdserverpb.RangeRequest, s *Scratch) (Result, bo
 	return res, ok, err
 }
 
-// small reports whether a request for a range can be answered within the limits for inline work. A
-// limit in the request counts only if the request has no sort order and no filter.
+// small reports whether a request for a range can be answered within the limits for inline work. The
+// request's limit is taken into account only if the request has no sort order and no filter.
 func (v *View) small(r *etcdserverpb.RangeRequest) bool {
 	rev := v.Revision
 	if r.Revision > 0 {
@@ -203,8 +203,8 @@ func (v *View) Each(key, end []byte, fn func(State) (bool, error)) error {
 	return v.fresh(0)
 }
 
-// CheckRange returns the error that a range request would have inside a transaction. There a
-// negative revision does not mean the newest one.
+// CheckRange returns the error that a range request would have inside a transaction. In a transaction, a
+// negative revision is compared with the compacted revision like a positive one.
 func (v *View) CheckRange(r *etcdserverpb.RangeRequest) error {
 	if err := checkSort(r); err != nil {
 		return err
@@ -229,7 +229,7 @@ type found struct {
 // for example because that would wait for the disk.
 type loader func(*version) ([]byte, error)
 
-// read is like Range, with a loader. It returns false if the loader has not found a record.
+// read is like Range, with a loader. It returns false if the loader returned nil for a record.
 func (v *View) read(r *etcdserverpb.RangeRequest, load loader) (Result, bool, error) {
 	if err := checkSort(r); err != nil {
 		return Result{}, true, err
@@ -247,7 +247,7 @@ func (v *View) read(r *etcdserverpb.RangeRequest, load loader) (Result, bool, er
 		res.Count = int64(v.count(span, rev))
 		return res, true, nil
 	}
-	// In key order, the limit and one more key are enough. Sorting needs all keys.
+	// Without a sort order or a filter, limit+1 keys are enough. Otherwise all keys are needed.
 	most := 0
 	if natural(r) && r.Limit > 0 {
 		most = int(min(r.Limit, 1<<31)) + 1
@@ -448,8 +448,8 @@ type span struct {
 // has reports whether key is in the span, which must be ranged.
 func (s *span) has(key string) bool { return key >= s.lo && (s.open || key < s.hi) }
 
-// newSpan returns the span of key and range_end. Its strings alias the slices, so it is valid as
-// long as the request.
+// newSpan returns the span of key and range_end. Its strings alias the slices, so it is valid only as long as
+// the request is.
 func newSpan(key, end []byte) span {
 	switch {
 	case len(end) == 0:
