@@ -83,9 +83,8 @@ func admissible(m *raftpb.Message, from, to uint64) error {
 	case raftpb.MsgSnap:
 		return errors.New("snapshots need a post of their own")
 	case raftpb.MsgTransferLeader:
-		// A member that has just lost its leadership forwards its own request, with its term.
-		// If it is forwarded once more, raft panics. Without the message, the transfer times
-		// out.
+		// A member that has just lost its leadership forwards its own request, with its term. If the request
+		// is forwarded a second time, raft panics. Refusing it only makes the transfer time out.
 		return errors.New("leadership transfers are not accepted from other members")
 	}
 	return fmt.Errorf("%v does not leave a member", m.GetType())
@@ -105,8 +104,8 @@ func between(m *raftpb.Message, from, to uint64) error {
 	return nil
 }
 
-// relayed reports whether a follower forwards messages of this type to the leader. They keep
-// their first sender.
+// relayed reports whether a follower forwards messages of this type to the leader. A forwarded message keeps
+// its original sender.
 func relayed(t raftpb.MessageType) bool {
 	return t == raftpb.MsgProp || t == raftpb.MsgReadIndex
 }

@@ -18,14 +18,14 @@ import (
 
 // ClientConfig has the settings of a Client.
 type ClientConfig struct {
-	// TLS returns the settings for the next dial of an https URL; the dialer may modify them. Nil
-	// means the system's certificate authorities. A ServerName in it holds for all members.
+	// TLS returns the settings for the next dial of an https URL; the dialer may modify them. Nil means the
+	// system's certificate authorities. If the settings have a ServerName, it is used for all members.
 	TLS         func() *tls.Config
 	DialTimeout time.Duration // timeout for connecting; 2 s when 0
 	// LocalAddr is the address from which members are dialed. The zero value leaves the
 	// choice to the system.
 	LocalAddr netip.Addr
-	// ClusterID is the cluster that answers must come from; 0 takes any.
+	// ClusterID is the cluster that answers must come from; 0 accepts any.
 	ClusterID uint64
 }
 
@@ -37,7 +37,7 @@ type Client struct {
 	cluster uint64
 }
 
-// NewClient returns a Client. It connects with the first call.
+// NewClient returns a Client. It does not connect until the first call.
 func NewClient(cfg ClientConfig) *Client {
 	if cfg.DialTimeout == 0 {
 		cfg.DialTimeout = 2 * time.Second
@@ -85,9 +85,9 @@ func (c *Client) ServerVersion(ctx context.Context, url string) (Versions, error
 	return v, err
 }
 
-// Promote asks the leader to make a learner a voter, with the authorization of the client
-// that wants it, and returns the members after the promotion. Errors: errs.Timeout and
-// those of promoteTexts.
+// Promote asks the leader to make a learner a voter, and returns the members after the promotion.
+// authorization is forwarded from the client that requested the promotion. Errors: errs.Timeout and those of
+// promoteTexts.
 func (c *Client) Promote(ctx context.Context, url string, id uint64, authorization string) ([]Member, error) {
 	h := http.Header{}
 	if authorization != "" {
@@ -167,7 +167,7 @@ func (c *Client) ask(ctx context.Context, method, url, path string, h http.Heade
 	return c.askBounded(ctx, method, url, path, h, body, maxAnswer)
 }
 
-// askBounded does the same as ask with most as the size limit of the answer.
+// askBounded is like ask, but limits the answer to the number of bytes given by most.
 func (c *Client) askBounded(ctx context.Context, method, url, path string, h http.Header, body []byte, most int64) (*answer, error) {
 	var content io.Reader
 	if body != nil {

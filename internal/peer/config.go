@@ -15,17 +15,17 @@ import (
 	"etcd.alt/api/version"
 )
 
-// Config has the settings of a Transport. Its functions are called concurrently, also from within
-// Send. Except where noted, they must not block or call the Transport. After Close has returned,
-// only a late Send still calls them.
+// Config has the settings of a Transport. Its functions are called concurrently, including from within Send.
+// Except where noted, they must not block or call the Transport. After Close has returned, only a late Send
+// still calls them.
 type Config struct {
 	ID        uint64   // this member
 	ClusterID uint64   // its cluster
 	PeerURLs  []string // where others reach this member
 
 	Version string // the release in the headers; version.Server when empty
-	// TLS returns the settings for the next dial of an https URL; the dialer may modify them. If
-	// it is nil, the system's certificate authorities are trusted. A ServerName holds for all
+	// TLS returns the settings for the next dial of an https URL; the dialer may modify them. If it is nil,
+	// the system's certificate authorities are trusted. If the settings have a ServerName, it is used for all
 	// members.
 	TLS         func() *tls.Config
 	DialTimeout time.Duration // timeout for connecting; 2 s when 0
@@ -37,9 +37,9 @@ type Config struct {
 	MaxMessage int64
 	Logger     *zap.Logger // nil for none
 
-	// Deliver takes a message and owns it. After an error the message is dropped. Deliver runs on
-	// the goroutine that read the message. It may call Send, and may block for a write to the
-	// log.
+	// Deliver is called with each incoming message and takes ownership of it. If it returns an error, the
+	// message is dropped. Deliver runs on the goroutine that read the message. It may call Send, and may
+	// block for a write to the log.
 	Deliver func(m *raftpb.Message) error
 	// Unreachable is called when messages for a member were dropped.
 	Unreachable func(id uint64)
@@ -48,8 +48,8 @@ type Config struct {
 	SnapshotSent func(id uint64, ok bool)
 	// Removed reports whether id belongs to a removed member.
 	Removed func(id uint64) bool
-	// Gone is called when another member answers that this one was removed; by is its ID. It may
-	// be called many times.
+	// Gone is called when another member answers that this one was removed. The argument is the ID of the
+	// member that answered. Gone may be called many times.
 	Gone func(by uint64)
 
 	// OpenSnapshot opens the state that goes with a MsgSnap, in the format that the receiver
@@ -59,7 +59,7 @@ type Config struct {
 	// end.
 	OpenSnapshot func(m *raftpb.Message, format SnapshotFormat) (members []byte, state io.ReadCloser, err error)
 	// ReceiveSnapshot reads all of body, which came with the MsgSnap m, and makes it durable. Then
-	// m is delivered. upstream is true if the sender runs upstream's etcd. An error of body means
+	// m is delivered. upstream is true if the sender runs upstream's etcd. An error from reading body means
 	// that the sender did not finish. ReceiveSnapshot may take long.
 	ReceiveSnapshot func(m *raftpb.Message, body io.Reader, upstream bool) error
 }

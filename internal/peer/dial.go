@@ -54,7 +54,7 @@ func (d dialer) client(read, write time.Duration) *http.Client {
 	return &http.Client{Transport: tr, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-// shake does the handshake of TLS with the host of address. It closes c on failure.
+// shake performs the TLS handshake with the host of address. It closes c on failure.
 func (d dialer) shake(ctx context.Context, c net.Conn, address string) (net.Conn, error) {
 	config := &tls.Config{}
 	if d.tls != nil {
@@ -92,7 +92,7 @@ func (c *impatient) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// Write writes in pieces. The limit holds for each piece.
+// Write writes b in pieces of up to 64 KiB. The time limit applies to each piece.
 func (c *impatient) Write(b []byte) (n int, err error) {
 	for err == nil && n < len(b) {
 		if err = c.SetWriteDeadline(time.Now().Add(c.write)); err != nil {

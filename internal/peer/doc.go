@@ -1,7 +1,7 @@
-// Package peer carries bytes between members, in the protocol of etcd 3.7: streams of raft
-// messages, the pipeline, snapshots and probes over HTTP/1.1, and the management endpoints that
-// members call on each other. It does not interpret messages. It only refuses those that would
-// make the raft library panic (admit.go).
+// Package peer carries bytes between members, in the protocol of etcd 3.7: streams of raft messages, the
+// pipeline, snapshots and probes over HTTP/1.1, and the management endpoints that members call on each other.
+// It does not interpret messages. It only refuses those that break the protocol, most of which would make the
+// raft library panic (admit.go).
 //
 // # Nouns
 //
@@ -31,9 +31,8 @@
 //
 // # Snapshots
 //
-// Members of this program identify each other by a header (HeaderArchive). Between them a
-// snapshot is a copy of the store, and a second header (StoreFormat) has the newest format of it
-// that the member reads. A member that runs upstream's etcd sends and gets a file of its storage
-// engine. This package neither writes nor reads these: Config.OpenSnapshot and
-// Config.ReceiveSnapshot do.
+// Members of this program identify each other by a header (HeaderArchive). Between them a snapshot is a copy
+// of the store, and a second header (StoreFormat) names the newest store format that the member can read. A
+// member that runs upstream's etcd sends and gets a file of its storage engine. This package neither writes
+// nor reads these: Config.OpenSnapshot and Config.ReceiveSnapshot do.
 package peer

@@ -17,7 +17,7 @@ const (
 	maxFrame = 512 << 20
 	// maxEnvelope is the longest message before a snapshot, upstream's limit.
 	maxEnvelope = 64 << 20
-	// eager bounds the memory that is allocated for a length before its bytes arrive.
+	// eager bounds the memory that is allocated for a frame before its content arrives.
 	eager = 64 << 10
 )
 
@@ -49,7 +49,7 @@ func readAll(r io.Reader, buf []byte, n int) ([]byte, error) {
 	return buf, nil
 }
 
-// unfinished turns an end in the middle of a frame into an error.
+// unfinished converts io.EOF in the middle of a frame to io.ErrUnexpectedEOF.
 func unfinished(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF

@@ -41,7 +41,7 @@ func (t *Transport) Handler() http.Handler {
 
 func refuse(w http.ResponseWriter, status int, text string) { http.Error(w, text, status) }
 
-// allow reports whether the request has the method. It answers the request if not.
+// allow reports whether the request uses the given method. If not, it responds with 405.
 func allow(w http.ResponseWriter, r *http.Request, method string) bool {
 	if r.Method != method {
 		w.Header().Set("Allow", method)
@@ -69,7 +69,7 @@ func (t *Transport) fits(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
-// short cuts an ID that another process has sent to the length of an ID, for the log.
+// short truncates an ID from another process to 16 characters, the longest valid ID, for logging.
 func short(id string) string { return fmt.Sprintf("%.16s", id) }
 
 // sender returns the ID and the link of the request's sender. The link is nil if the sender is
@@ -158,9 +158,9 @@ func readBody(body io.Reader, limit int64) ([]byte, error) {
 // errTooLong is returned for a body above its limit.
 var errTooLong = errors.New("peer: a body is too long")
 
-// extend sets the time limit for the rest of the request.
+// extend sets the time limit for reading the rest of the request.
 func (t *Transport) extend(w http.ResponseWriter, d time.Duration) {
-	// A connection without deadlines keeps the limits of the server.
+	// If the connection does not support deadlines, the server's own limits still apply.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(d))
 }
 

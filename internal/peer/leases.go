@@ -56,7 +56,7 @@ func (m Management) serveTimeToLive(w http.ResponseWriter, r *http.Request) {
 	answerOfLease(w, &leasepb.LeaseInternalResponse{LeaseTimeToLiveResponse: res}, err)
 }
 
-// askedOfLease reads a request. It answers the request and returns false if that fails.
+// askedOfLease decodes a request into ask. If that fails, it responds with an error and returns false.
 func (m Management) askedOfLease(w http.ResponseWriter, r *http.Request, ask leaseMessage) bool {
 	if !allow(w, r, http.MethodPost) {
 		return false

@@ -63,9 +63,9 @@ func (l *link) start() {
 	l.t.spawn(l.routineProbe)
 }
 
-// retire ends the link to a removed member. Nothing more is read or queued, but queued
-// messages may still leave for a while. The last one has the commit index of the removal,
-// and a client may be waiting at that member for the answer to it.
+// retire ends the link to a removed member. Nothing more is read or queued, but queued messages may still be
+// sent for timing.farewell. The last one carries the commit index of the removal, and a client of that member
+// may be waiting for the removal's result.
 func (l *link) retire() {
 	l.cancel()
 	l.mu.Lock()
@@ -107,9 +107,9 @@ func (l *link) close() {
 	l.pipeline.close()
 }
 
-// attach makes o the stream on which messages of its kind leave, and closes the stream
-// before it. It returns false when the link is closed. The member has just dialed this one,
-// so the next try to dial the member need not wait.
+// attach makes o the stream on which messages of its kind leave, and closes the previous stream. It returns
+// false when the link is closed. The member has just dialed this one, so the next try to dial the member need
+// not wait.
 func (l *link) attach(k kind, o *outgoing) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -135,7 +135,7 @@ func (l *link) redial() {
 func (l *link) detach(k kind, o *outgoing) { l.out[k].CompareAndSwap(o, nil) }
 
 // send queues the message for its stream, or for the pipeline if there is no stream. It
-// returns false if the queue is full.
+// returns false if the queue is full or the link is closed.
 func (l *link) send(m *raftpb.Message) bool {
 	k := streamMessage
 	if m.GetType() == raftpb.MsgApp {

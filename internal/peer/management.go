@@ -165,7 +165,7 @@ func (m Management) servePromote(w http.ResponseWriter, r *http.Request, which s
 			return
 		}
 	}
-	// The answer does not have the reason: it may be read by any process that reaches this port.
+	// The response omits the reason, because any process that can reach this port could read it.
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusInternalServerError)
 	_, _ = w.Write([]byte(`{"message":"Internal Server Error"}`))

@@ -54,8 +54,8 @@ func (e *msgappEncoder) append(buf []byte, m *raftpb.Message) ([]byte, error) {
 
 func (*msgappEncoder) appendHeartbeat(buf []byte) []byte { return append(buf, frameHeartbeat) }
 
-// appendEntry appends an entry after its length. The result is the same as from the protobuf
-// library, which a test checks, in a tenth of the time.
+// appendEntry appends an entry after its length. It produces the same bytes as the protobuf library in a
+// tenth of the time. A test checks that the bytes match.
 func appendEntry(buf []byte, e *raftpb.Entry) []byte {
 	at := len(buf)
 	buf = append(buf, 0, 0, 0, 0, 0, 0, 0, 0)

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// flushAt is the number of buffered bytes at which they are written.
+	// flushAt is the buffer length that triggers a write.
 	flushAt = 64 << 10
 	// keepBuffer is the largest buffer that is used again.
 	keepBuffer = 256 << 10
-	// chunkHead is room for the head of a chunk: a length of up to 8 digits.
+	// chunkHead is room for the head of a chunk: a length of up to 8 hex digits, and CRLF.
 	chunkHead = 10
 )
 
-// outgoing is a stream that another member has dialed to read our messages. It writes each
-// chunk of HTTP with a single write.
+// outgoing is a stream that another member has dialed to read our messages. Each HTTP chunk is written in one
+// call, together with its framing.
 type outgoing struct {
 	link  *link
 	kind  kind

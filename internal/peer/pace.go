@@ -57,7 +57,7 @@ func (p *pace) pausing() bool {
 	return time.Now().Before(p.mu.next)
 }
 
-// wait blocks until the next try may begin. It returns false if ctx ends before.
+// wait blocks until the next try may begin. It returns false if ctx ends first.
 func (p *pace) wait(ctx context.Context) bool {
 	p.mu.Lock()
 	left, ended := time.Until(p.mu.next), p.mu.ended

@@ -54,7 +54,7 @@ func (p *pipeline) send(m *raftpb.Message) bool {
 
 func (p *pipeline) close() { p.link.lost(len(p.queue.close())) }
 
-// errPausing drops a message that would be sent to a member which has just refused one.
+// errPausing is returned for a message that is dropped during the backoff after a failed post.
 var errPausing = errors.New("the peer has refused the message before")
 
 // routinePost posts until the queue is empty.
@@ -83,9 +83,8 @@ func (p *pipeline) routinePost() {
 	}
 }
 
-// tryPost posts the message unless the member has refused one and the pause is not over. It
-// does not pause where nothing listens at the member's URL: a try costs little, and the
-// member may come up at any time.
+// tryPost posts the message, unless the backoff after a failed post is still running. A failure to connect
+// starts no backoff: such an attempt costs little, and the member may come up at any time.
 func (p *pipeline) tryPost(m *raftpb.Message) error {
 	if p.pace.pausing() {
 		return errPausing

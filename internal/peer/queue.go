@@ -6,8 +6,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Bounds of queues. A leader has up to 512 messages of a megabyte under way to a follower. Their
-// entries are mostly in the memory of the log anyway.
+// Bounds of queues. A leader has up to 512 messages in flight to a follower, of up to about a megabyte each.
+// Their entries are mostly in the memory of the log anyway.
 const (
 	streamMessages   = 4096
 	pipelineMessages = 64
@@ -56,8 +56,8 @@ func newQueue(count, bytes int) *queue {
 	return &queue{maxCount: count, maxBytes: bytes, wake: make(chan struct{}, 1)}
 }
 
-// push appends the message and returns true, unless the queue is full or closed. An empty queue
-// takes a message of any size.
+// push appends the message and returns true, unless the queue is full or closed. An empty queue accepts a
+// message of any size.
 func (q *queue) push(m *raftpb.Message) bool {
 	size := cost(m)
 	q.mu.Lock()
@@ -83,8 +83,8 @@ func (q *queue) signal() {
 	}
 }
 
-// take returns all queued messages, and false if the queue is closed or sealed. It uses the memory
-// of spare for the next ones.
+// take returns all queued messages, and false if the queue is closed or sealed. The queue reuses the slice
+// spare for later messages.
 func (q *queue) take(spare []item) ([]item, bool) {
 	clear(spare)
 	q.mu.Lock()

@@ -53,7 +53,7 @@ func (l *link) routineSnapshot(m *raftpb.Message) {
 	l.snapshotSent(err == nil)
 }
 
-// postSnapshot waits for the answer without a limit, as the receiver may need long to make the
+// postSnapshot waits for the answer without a limit, because the receiver may take a long time to make the
 // state durable. TCP's keep-alive ends the wait for a dead receiver.
 func (l *link) postSnapshot(m *raftpb.Message) error {
 	members, content, err := l.t.cfg.OpenSnapshot(m, SnapshotFormat(l.format.Load()))

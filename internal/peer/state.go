@@ -21,7 +21,8 @@ const (
 	headerTerm  = "X-Etcd-Alt-Term"
 )
 
-// ErrNotCorrupt is returned by Management.State for a member that needs no other state.
+// ErrNotCorrupt is returned by Management.State if no CORRUPT alarm is raised for the requesting member, or
+// if one is raised for the serving member.
 var ErrNotCorrupt = errors.New("the alarm CORRUPT is not raised for the member that asks")
 
 // serveState sends the whole state to a member that has a corrupt one.

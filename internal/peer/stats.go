@@ -58,7 +58,7 @@ type transfers struct {
 	took         durations
 }
 
-// begin counts the begin of a transfer. The returned function counts its end.
+// begin records the start of a transfer. The returned function records its end.
 func (t *transfers) begin() (end func(ok bool)) {
 	t.running.Add(1)
 	began := time.Now()

@@ -44,7 +44,7 @@ type Transport struct {
 	}
 }
 
-// maxStates bounds the lines of the log about changes of connections, per second and kind.
+// maxStates limits the log lines about connection state changes, per second and per message text.
 const maxStates = 20
 
 // New returns a Transport without other members.
@@ -136,8 +136,8 @@ func (t *Transport) AddRemote(id uint64, urls []string) error {
 	return nil
 }
 
-// join makes a link, or returns nil if there is one. The link of a member replaces that of a
-// remote.
+// join creates a link. A member's link replaces a remote's link with the same ID. join returns nil if the ID
+// has any other link, if the Transport is closed, or if a new remote would exceed maxRemotes.
 func (t *Transport) join(id uint64, urls []string, remote bool) *link {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -182,8 +182,8 @@ func (t *Transport) Update(id uint64, urls []string) error {
 	return nil
 }
 
-// Remove retires the link to a removed member. Messages that were sent before may still leave
-// for a second. Remove does not wait for them.
+// Remove retires the link to a removed member. Messages that are already queued may still be sent for up to a
+// second. Remove does not wait for them.
 func (t *Transport) Remove(id uint64) {
 	t.mu.Lock()
 	links := maps.Clone(*t.links.Load())
@@ -198,10 +198,9 @@ func (t *Transport) Remove(id uint64) {
 
 func (t *Transport) link(id uint64) *link { return (*t.links.Load())[id] }
 
-// Send queues messages for their receivers. It never blocks. It keeps the messages, which must
-// not be changed any more. A message for an unknown member, or for a full queue, is dropped;
-// a full queue is reported to Config.Unreachable. Every MsgSnap is reported to
-// Config.SnapshotSent.
+// Send queues messages for their receivers. It never blocks. It keeps the messages, so the caller must not
+// modify them afterwards. A message for an unknown member, or for a full queue, is dropped; a full queue is
+// reported to Config.Unreachable. Every MsgSnap is reported to Config.SnapshotSent.
 func (t *Transport) Send(messages []*raftpb.Message) {
 	var lost uint64 // the member of the last drop that was reported
 	for _, m := range messages {
@@ -255,7 +254,7 @@ func (t *Transport) Stats() Stats {
 	return s
 }
 
-// sometimes limits how often a log line is written: once in logPause.
+// sometimes limits how often a log line is written: at most once per logPause.
 type sometimes struct{ last atomic.Int64 }
 
 // logPause is the least time between two log lines that share a sometimes.

@@ -71,7 +71,7 @@ func (c *Cluster) parse() (all []namedURL, err error) {
 	return all, nil
 }
 
-// Members returns the members of --initial-cluster with their first ids, for a first start. The
+// Members returns the members of --initial-cluster with their initial IDs, for a first start. The
 // peer URLs of this member must equal --initial-advertise-peer-urls.
 func (c *Cluster) Members(ctx context.Context) (all []member.Member, self member.Member, err error) {
 	parts, err := c.parse()

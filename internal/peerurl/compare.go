@@ -40,9 +40,9 @@ func NewComparer(lookup LookupIP) *Comparer {
 	return &Comparer{lookup: lookup, hosts: map[string]addresses{}}
 }
 
-// Find returns the index of the list that has the given URLs in any order, or -1. Hosts
-// are resolved only if no list has them in the same spelling. The error names a host
-// that cannot be resolved, if the answer depends on it.
+// Find returns the index of the list that has the given URLs in any order, or -1. Hosts are resolved only if
+// no list has them in the same spelling. If the answer depends on a host that cannot be resolved, Find
+// returns an error that names the host.
 func (p *Comparer) Find(ctx context.Context, lists [][]string, urls []string) (int, error) {
 	sorted := slices.Sorted(slices.Values(urls))
 	for i, list := range lists {
@@ -128,9 +128,8 @@ func (p *Comparer) same(ctx context.Context, a, b string) (bool, error) {
 	return false, there.err
 }
 
-// resolve returns the addresses of a host. Unless once is set, it retries until the context ends: names
-// of
-// containers often appear a moment after their start.
+// resolve returns the addresses of a host. Unless p.once is set, it retries until the context ends, because a
+// container's name often resolves only a moment after the container starts.
 func (p *Comparer) resolve(ctx context.Context, host string) addresses {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return addresses{all: []netip.Addr{ip.Unmap()}}

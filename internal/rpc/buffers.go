@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// The buffers of large messages are pooled. Collecting them would cost more than the rest of
-// their call, because each garbage collection scans the member's whole index.
+// The buffers of large messages are pooled. Leaving them to the garbage collector would cost more than the
+// rest of their call, because each garbage collection scans the member's whole index.
 
 // Buffers have sizes from 16 KiB to 4 MiB, as powers of two. Smaller and larger ones are not kept.
 const (

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Call is one RPC. InlineHandler describes what a handler may do with it, and until when. A
-// kept Call remains valid without limit, because it is never reused. After it has ended
-// (answered, expired, cancelled or disconnected), Reply and Fail do nothing.
+// Call is one RPC. InlineHandler describes what a handler may do with it, and until when. A kept Call remains
+// valid indefinitely, because it is never reused. After it has ended (answered, expired, cancelled or
+// disconnected), Reply and Fail do nothing.
 type Call struct {
 	conn     *Conn
 	id       uint32
@@ -84,7 +84,8 @@ func (call *Call) Keep() *Call {
 	return call
 }
 
-// KeepPayload does the same as Keep, and Payload remains valid. It may be called again.
+// KeepPayload is like Keep, and also keeps Payload valid after the handler returns. It may be called more
+// than once.
 func (call *Call) KeepPayload() *Call {
 	if call.whole {
 		return call
@@ -217,9 +218,9 @@ func (call *Call) endContextLocked() {
 	}
 }
 
-// Reply answers the call with m and status OK. It appends to the connection's output buffer and
-// never blocks. Flush, Batch.Flush, or the end of the present input sends it. m is not kept.
-// Reply does nothing if the call has ended.
+// Reply answers the call with m and status OK. It appends to the connection's output buffer and never blocks.
+// The reply is sent by Flush or Batch.Flush, or when the connection has handled all input read so far. m is
+// not kept. Reply does nothing if the call has ended.
 func (call *Call) Reply(m Message) { call.reply(m, nil) }
 
 func (call *Call) reply(m Message, b *Batch) {
@@ -328,7 +329,7 @@ func (call *Call) headerBlock() []byte {
 	return appendIndexedField([]byte{hpackStatus200}, staticContentTyp, call.h.contentType)
 }
 
-// Fail answers the call with an error. As Reply, it never blocks, does not send, and does
+// Fail answers the call with an error. Like Reply, it never blocks, does not send, and does
 // nothing if the call has ended.
 func (call *Call) Fail(code codes.Code, msg string) { call.FailStatus(status.New(code, msg)) }
 

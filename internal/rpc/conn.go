@@ -185,7 +185,8 @@ func newConn(s *Server, nc net.Conn, br *bufio.Reader, state *tls.ConnectionStat
 	c.fr.SetReuseFrames()
 	c.fr.SetMaxReadFrameSize(maxFrame)
 	c.dec = hpack.NewDecoder(4096, func(f hpack.HeaderField) { c.block.h.add(f, s.limits.HeaderListBytes) })
-	// The decoder accepts strings above the limit, so that add can refuse the call alone.
+	// The decoder accepts strings above the limit, so that headers.add can refuse just the call instead of
+	// the whole connection.
 	c.dec.SetMaxStringLength(s.limits.headerBlock())
 	return c
 }
@@ -299,8 +300,8 @@ func (c *Conn) roomLocked() bool {
 	return c.mu.out.replies()+c.mu.rooms.promised <= c.s.limits.WriteBuffer
 }
 
-// dieLocked ends the connection now. Reads then fail, and the conditions wake the writer and
-// all waiting goroutines.
+// dieLocked ends the connection now. Reads then fail, and the writer and all goroutines that wait for room
+// are woken.
 func (c *Conn) dieLocked(err error) {
 	if c.mu.dead {
 		return
@@ -327,9 +328,9 @@ func (c *Conn) cut(err error) {
 	c.mu.Unlock()
 }
 
-// finish is the last step of the connection's goroutine. If a GOAWAY must be delivered, finish
-// waits for the writer, closes the sending half, and reads for a moment longer. If a socket is
-// closed with unread input, the kernel drops the bytes that were just sent.
+// finish is the last step of the connection's goroutine. If a GOAWAY must be delivered, finish waits for the
+// writer, closes the sending half, and reads for a moment longer. If it closed the socket with unread input,
+// the kernel would drop the bytes that were just sent.
 func (c *Conn) finish(err error) {
 	c.mu.Lock()
 	if c.mu.closing && !c.mu.dead {

@@ -27,7 +27,7 @@ const (
 	keepMessage = 4 << 10 // the largest message buffer that is kept for reuse
 )
 
-// recycle stores a call for reuse if its handler has answered it in place.
+// recycle stores a call for reuse if it ended without being kept and without a context.
 func (c *Conn) recycle(call *Call) {
 	if call.kept || call.inRing || call.ctx != nil || len(c.free) >= maxFree {
 		return

@@ -19,14 +19,14 @@
 //
 // # Invariants
 //
-//   - Only a connection's writer (routineWrite) blocks on its socket. All other
+//   - Only a connection's writer (routineWrite) blocks on writes to its socket. All other
 //     goroutines append to the output buffer and try one write that does not block.
 //     The writer sends the rest. A TLS connection is always written by its writer.
 //   - Exactly one event ends a call: a reply, a failure, its deadline, a reset or a
 //     disconnect. Call.answered is set once, under Conn.mu.
 //   - The memory that a client can make a connection use is bounded: see Limits. If
 //     more than Limits.WriteBuffer of replies wait, no new handler runs. If more than
-//     that waits for the socket, reading stops. Streams are bounded one by one, so
+//     that waits for the socket, reading stops. Each stream has its own bound, so
 //     unread streams do not block the other calls. Replies of Options.Web over HTTP/2
 //     count as those of gRPC calls, until a flush shows that they are streams.
 //   - The receive window of the connection is credited when a message has been
