@@ -52,7 +52,7 @@ func FirstRequestID(memberID uint64, unixMilli int64) uint64 {
 // NewID returns a new request ID.
 func (p *Proposer) NewID() uint64 { return p.nextID.Add(1) }
 
-// Propose proposes r for the user by, and returns its result when it is applied.
+// Propose proposes r on behalf of the given user, and returns the result once r is applied.
 func (p *Proposer) Propose(ctx context.Context, by auth.Subject, r *etcdserverpb.InternalRaftRequest) (*machine.Result, error) {
 	r.Header = &etcdserverpb.RequestHeader{ID: p.NewID(), Username: by.User, AuthRevision: by.Revision}
 	data, err := r.MarshalVT()
@@ -150,11 +150,11 @@ func ContextError(ctx context.Context) error {
 	return errs.Canceled
 }
 
-// leaderPause is the pause after the leader has not answered.
+// leaderPause is the pause before AtLeader retries a failed attempt.
 const leaderPause = 50 * time.Millisecond
 
-// AtLeader calls the function here if this member leads, and otherwise the function there with
-// the leader's peer URLs. It retries until the result is nil or errs.LeaseNotFound, ctx ends,
+// AtLeader runs a request at the leader. It calls here(ctx) if this member leads, and otherwise there(ctx,
+// urls) with the leader's peer URLs. It retries until the result is nil or errs.LeaseNotFound, ctx ends,
 // RequestTimeout passes, or the member stops.
 func (p *Proposer) AtLeader(ctx context.Context, here func(context.Context) error, there func(context.Context, []string) error) error {
 	ctx, cancel := context.WithTimeout(ctx, p.c.RequestTimeout)

@@ -22,7 +22,7 @@ import (
 //   - A term has one leader.
 //   - An append is acknowledged up to its own last entry, and no further.
 //
-// A leader sends only entries that the follower seems to miss. So a follower rejects the first
+// A leader sends only entries that the follower seems to lack. So a follower rejects the first
 // append of a term, and asks the leader to resend from the follower's last non-empty entry before
 // that append. No two requests have the same data: if that entry matches, so do all entries
 // before it. A leader that has compacted the entry sends the copy in its proof (proof.go).
@@ -34,8 +34,8 @@ var ErrDiverged = errors.New("raft: this member has committed what the leader do
 // ErrLogLost stops a member that has lost entries which it had acknowledged.
 var ErrLogLost = errors.New("the log was lost")
 
-// maxAsked is how often a follower asks a leader for an entry. A leader does not send an entry
-// again that this member has acknowledged in the same term.
+// maxAsked limits how many times a follower asks a leader for an entry. The limit is needed because a leader
+// does not resend an entry that the follower has acknowledged in the same term.
 const maxAsked = 3
 
 // leaderLog is the result of comparing the leader's log with this member's.
@@ -58,7 +58,7 @@ func (l *leaderLog) ask(entry uint64) bool {
 }
 
 // agrees reports whether the leader has all entries that this member has committed, as far as
-// this member has checked. Until then it must not answer reads of clients.
+// this member has checked. While it returns false, this member must not answer client reads.
 func (n *Node) agrees(leads bool, term uint64) bool {
 	return leads || n.leader.agrees && n.leader.term == term
 }

@@ -4,11 +4,10 @@ import "go.etcd.io/raft/v3/raftpb"
 
 // gate holds back messages that carry a term which is not on disk yet.
 //
-// A candidate that has two remote votes becomes leader and sends appends while its own vote may
-// still be in the page cache. After a power cut it could vote again in that term. Two leaders
-// of one term could then fill one index with different entries. So a message waits for the sync
-// of its term: one sync per election, nothing else. The two pre-vote messages are exempt,
-// because their term has not begun.
+// A candidate with a quorum of votes from other members becomes leader and sends appends while its own vote
+// may still be in the page cache. After a power cut it could vote again in that term. Two leaders of one term
+// could then fill one index with different entries. So a message waits until its term is synced, which costs
+// only one sync per election. The two pre-vote messages are exempt, because their term has not begun.
 type gate struct {
 	synced uint64 // the term of the last HardState known to be on disk
 	held   []*raftpb.Message

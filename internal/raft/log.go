@@ -16,7 +16,7 @@ type Log struct {
 	entries             []*raftpb.Entry // entries[i] has index prevIndex+1+i
 	proof               proof
 	bytes               int64
-	behind              int64 // the share of bytes that applied entries use
+	behind              int64 // the part of l.bytes that applied entries use
 	// pin, unless 0, keeps all entries above it: a follower needs them after a snapshot.
 	pin uint64
 	// wanted means that the library has asked for a snapshot. offer is a snapshot that the

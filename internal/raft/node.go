@@ -54,7 +54,7 @@ type Config struct {
 	Logger raft.Logger
 }
 
-// Node is the raft of one member. The package comment describes its owner.
+// Node is the raft state machine of one member. One goroutine owns it; see the package comment.
 type Node struct {
 	id     uint64
 	raw    *raft.RawNode

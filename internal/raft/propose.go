@@ -43,9 +43,9 @@ type uncounted struct {
 	last  uint64 // the index of the last one
 }
 
-// mayOmitData reports whether the library may get proposals without their data, and counts them
-// in that case. Without this limit, a slow follower's send queue would overflow, and messages
-// would be lost.
+// mayOmitData reports whether the library may get proposals without their data, and if so adds their size to
+// n.uncounted. Such data in flight is limited to maxUncountedBytes. Without that limit, a slow follower's
+// send queue would overflow, and messages would be lost.
 func (n *Node) mayOmitData(entries []*raftpb.Entry) bool {
 	size := 0
 	for _, e := range entries {
@@ -83,9 +83,9 @@ func (n *Node) propose(entries []*raftpb.Entry) error {
 	})
 }
 
-// ProposeChange proposes a configuration change, as an entry of its own. With ErrDropped it is
-// in no log and never will be. ErrDropped is also the answer while another change is not
-// applied yet.
+// ProposeChange proposes a configuration change, as an entry of its own. With ErrDropped it is in no log and
+// never will be. ErrDropped is also returned until this member has applied the previous change and an entry
+// of the current term.
 func (n *Node) ProposeChange(data []byte) error {
 	s := n.Status()
 	// The leader must have applied an entry of its own term. Until then, its library replaces a

@@ -22,9 +22,9 @@ func (n *Node) ReadIndex(id uint64) bool {
 	return true
 }
 
-// answeredReads returns the answered barriers if the log of the leader was compared. An answer of
-// an earlier term is dropped: the leader of that term may have lost entries. The caller of ReadIndex
-// tries again when the term changes.
+// answeredReads returns the answered barriers once the leader's log is known to agree with this member's. An
+// answer of an earlier term is dropped: the leader of that term may have lost entries. The caller of
+// ReadIndex tries again when the term changes.
 func (n *Node) answeredReads() (answered []Read) {
 	if len(n.reads) == 0 {
 		return nil

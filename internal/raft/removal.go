@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A removed member answers its clients and stops. Its machine may then be gone for ever. So it must
-// not do either before the others can continue without it:
+// A removed member answers its clients and stops. Its machine may then be gone for ever. So it must do
+// neither until the others can continue without it:
 //
 //   - If another leader has sent the commit index of the removal, that leader has it on disk.
 //   - If this member led until its removal, or has restarted since, possibly no other member
@@ -40,10 +40,9 @@ func (n *Node) MustStay() bool {
 	return n.departure.removed && n.departure.told < n.departure.index
 }
 
-// MayLeave reports whether this member may stop because the member refusedBy has applied the
-// removal and refuses its connections. If this member has applied its removal too, a learner's
-// refusal is not enough: a learner cannot lead, and the only other voter may still need this
-// member's vote.
+// MayLeave reports whether this member may stop, given that the member refusedBy has applied this member's
+// removal and refuses its connections. If this member has applied the removal too, a learner's refusal is not
+// enough: a learner cannot lead, and the only other voter may still need this member's vote.
 func (n *Node) MayLeave(refusedBy uint64) bool {
 	return isMember(n.conf, n.id) || !slices.Contains(n.conf.GetLearners(), refusedBy)
 }
@@ -165,8 +164,8 @@ func (n *Node) tellCommit(candidate *raftpb.Message, term uint64) {
 	}})
 }
 
-// learnCommit adopts the commit index sent by tellCommit, if this member has no leader. Both logs
-// have the same entries up to there, because the last one has the same term.
+// learnCommit adopts the commit index sent by tellCommit, if this member has no leader. Both logs have the
+// same entries up to that index, because the entry at that index has the same term in both.
 func (n *Node) learnCommit(m *raftpb.Message, s Status) {
 	commit := m.GetCommit()
 	if s.Leader != 0 || commit <= s.Commit || commit > n.log.last() || !n.log.mayHave(commit, m.GetLogTerm()) {

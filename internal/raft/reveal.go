@@ -12,16 +12,16 @@ import (
 // ever. If the leader then lost the commit index in a power cut, it would still need the removed
 // member's vote, and a cluster of two would have no quorum.
 
-// concealCommit lowers the commit index in a message below a configuration change that is not
-// known to be committed on disk.
+// concealCommit hides the commit of the last configuration change until that commit is on disk. It lowers the
+// commit index in m to the entry before the change.
 func (n *Node) concealCommit(m *raftpb.Message) {
 	if n.durableCommit < n.lastChange && n.lastChange <= m.GetCommit() {
 		m.Commit = proto.Uint64(n.lastChange - 1)
 	}
 }
 
-// revealCommit sends the commit index to the members that have the last configuration change, if
-// this one leads. Without it, they would wait for the next heartbeat.
+// revealCommit sends the commit index to the members that have the last configuration change, if this member
+// leads. Otherwise they would wait for the next heartbeat.
 func (n *Node) revealCommit() {
 	s := n.raw.BasicStatus()
 	if s.RaftState != raft.StateLeader {

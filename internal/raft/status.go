@@ -90,8 +90,8 @@ func (n *Node) Progress() []Progress {
 	return all
 }
 
-// activity has the time of the last message of each member. Raft's own flag is reset at each
-// election timeout.
+// activity has the time of the last message of each member. The library's RecentActive flag cannot be used
+// instead, because it is reset at each election timeout.
 type activity struct {
 	now      int64 // ticks so far
 	last     map[uint64]int64
@@ -100,7 +100,7 @@ type activity struct {
 
 func (a *activity) note(id uint64) { a.last[id] = a.now }
 
-// recent reports whether a message of the member arrived lately.
+// recent reports whether a message from the member arrived within the last a.patience ticks.
 func (a *activity) recent(id uint64) bool {
 	at, ok := a.last[id]
 	return ok && a.now-at <= a.patience

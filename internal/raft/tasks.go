@@ -101,10 +101,10 @@ func (n *Node) newAppend(m *raftpb.Message) *Append {
 	}
 	if m.Term != nil {
 		a.HardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
-		// The commit index need not be durable, because a majority knows it. That is not so for a
-		// configuration change: in a cluster of two, the removed member may be gone for ever. A
-		// term must be durable, even one that came with a heartbeat: the gate holds the answers
-		// back until it is.
+		// The commit index need not be durable, because a majority has the entries and can commit them again.
+		// The commit of a configuration change is an exception: in a cluster of two, the removed member may
+		// be gone for ever. A term must be durable, even one that came with a heartbeat: the gate holds the
+		// answers back until it is.
 		a.CommitsChange = a.CommitsChange || commitsChange()
 		a.MustSync = a.MustSync || a.CommitsChange || m.GetTerm() != n.term || m.GetVote() != n.vote
 		n.term, n.vote, n.commit = m.GetTerm(), m.GetVote(), m.GetCommit()
@@ -112,7 +112,7 @@ func (n *Node) newAppend(m *raftpb.Message) *Append {
 	return a
 }
 
-// noteChange updates lastChange for entries that replace the log from the first one on.
+// noteChange updates lastChange for new entries, which replace the log from the index of entries[0] onward.
 func (n *Node) noteChange(entries []*raftpb.Entry) {
 	n.lastChange = min(n.lastChange, entries[0].GetIndex()-1)
 	for _, e := range entries {
@@ -149,10 +149,10 @@ func (n *Node) Appended(a *Append) error {
 	return nil
 }
 
-// Applied hands a task back to the Node after its entries are applied. changes has the decision
-// of the state machine for each configuration change among them, in order; a refused change has
-// the node ID 0. Applied returns the configuration after the entries, or nil if there was no
-// change.
+// Applied hands a task back to the Node after its entries are applied. changes has the decision of the state
+// machine for each configuration change among them, in order; a refused change has the node ID 0. Applied
+// returns the configuration after the entries, or nil if there was no change or a snapshot is being
+// installed.
 func (n *Node) Applied(a *Apply, changes []*raftpb.ConfChange) (*raftpb.ConfState, error) {
 	var conf *raftpb.ConfState
 	var followers []Progress

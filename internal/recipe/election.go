@@ -74,8 +74,8 @@ func Proclaim(ctx context.Context, kv KV, l *Leadership, value []byte) (*etcdser
 	return header, nil
 }
 
-// Resign ends a leadership. It is no error if it has ended. If l.Modified is known, a delayed
-// retry cannot end a leadership that was won later.
+// Resign ends a leadership. It is not an error if the leadership has already ended. If l.Modified is known, a
+// delayed retry cannot end a leadership that was won later.
 func Resign(ctx context.Context, kv KV, l *Leadership) (*etcdserverpb.ResponseHeader, error) {
 	header, _, err := l.change(ctx, kv, remove(l.Key))
 	return header, err
@@ -117,8 +117,9 @@ func Leader(ctx context.Context, kv KV, name []byte) (*mvccpb.KeyValue, *etcdser
 	return res.Kvs[0], res.Header, nil
 }
 
-// Observe calls see with the record of the leader, for each new leader and for each change
-// of a leader's value. It returns when see fails or ctx ends.
+// Observe passes the leader's record to the callback see, for each new leader and for each change of a
+// leader's value. It returns when the callback fails, ctx ends, or kv fails with an error other than
+// errs.Compacted.
 func Observe(ctx context.Context, kv KV, name []byte, see func(*mvccpb.KeyValue, *etcdserverpb.ResponseHeader) error) error {
 	o := observer{kv: kv, prefix: prefix(name), see: see}
 	for {

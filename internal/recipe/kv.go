@@ -12,7 +12,7 @@ import (
 	"etcd.alt/api/mvccpb"
 )
 
-// KV is the part of a cluster that the recipes use. They return its errors unchanged.
+// KV is the part of a cluster that the recipes use. The recipes pass its errors on to their callers.
 type KV interface {
 	Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error)
 	// Txn may retry a transaction if its answer was lost. The first attempt may then be applied late.
@@ -20,8 +20,8 @@ type KV interface {
 	// exception is the first write of a key, which only checks that the key is absent. See
 	// Ticket.Late.
 	Txn(ctx context.Context, r *etcdserverpb.TxnRequest) (*etcdserverpb.TxnResponse, error)
-	// Watch watches key, or the range up to end, from the revision start on. The caller
-	// closes it.
+	// Watch watches key, or the range [key, end), beginning at the given start revision. The caller closes
+	// the returned Watch.
 	Watch(ctx context.Context, key, end []byte, start int64) (Watch, error)
 }
 
@@ -91,9 +91,9 @@ type Ticket struct {
 	// It is called when the pending write has finished. If Late is nil, the call deletes the
 	// key itself, unless another call with the same lease may be using it.
 	Late func()
-	// Go, if set, starts the goroutine that writes the key. That goroutine may outlive a cancelled
-	// call by twice leaveTimeout: once for the write, once for the deletion. Go may do nothing once
-	// Session has ended.
+	// Go, if set, starts the goroutine that writes the key. That goroutine may outlive a cancelled call by
+	// twice leaveTimeout: once for the write, once for the deletion. Once Session has ended, Go need not
+	// start the goroutine.
 	Go func(func())
 	// Session, if set, ends when the lease is given up. The write and its goroutine end with
 	// it.
@@ -121,7 +121,7 @@ type place struct {
 }
 
 // queue writes the lease's key for a name and returns its place. If ctx ends first, queue
-// returns at once. The key is then deleted when the write has finished.
+// returns at once. When the write has finished, the key is then cleaned up as described at Ticket.Late.
 func queue(ctx context.Context, kv KV, t Ticket) (*place, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -223,8 +223,8 @@ func stillQueued(ctx context.Context, kv KV, at *place) (value []byte, ok bool, 
 	return now.Value, true, nil
 }
 
-// acquire blocks until the ticket's key is the oldest one, and returns its place. It
-// returns expired if the lease ends meanwhile.
+// acquire blocks until the ticket's key is the oldest one, and returns its place. If the lease ends
+// meanwhile, it returns the error passed as expired.
 func acquire(ctx context.Context, kv KV, t Ticket, expired error) (*place, error) {
 	for waited := false; ; waited = true {
 		at, err := queue(ctx, kv, t)

@@ -54,9 +54,9 @@ func (at *place) ownership() *Ownership {
 	return &Ownership{Key: at.key, Revision: at.created, Header: at.header}
 }
 
-// Abandon deletes the key of a lease for a name, unless used reports that a call uses it.
-// used is called after the key was read. If a call writes the key after that, the deletion
-// changes nothing.
+// Abandon deletes the key of a lease for a name, unless used() reports that a call is using the key. The
+// callback runs after the key has been read. If a call writes the key after that, the deletion changes
+// nothing.
 func Abandon(ctx context.Context, kv KV, name []byte, lease int64, used func() bool) error {
 	key := keyOf(name, lease)
 	res, err := kv.Range(ctx, &etcdserverpb.RangeRequest{Key: key, KeysOnly: true})
@@ -73,8 +73,8 @@ func NameOf(key []byte, lease int64) (name string, ok bool) {
 	return strings.CutSuffix(string(key), string(keyOf(nil, lease)))
 }
 
-// Unlock releases the lock with this key, for all calls that share it. It is no error if the
-// lock is not held.
+// Unlock releases the lock with this key, for all calls that share it. It is not an error if the lock is not
+// held.
 func Unlock(ctx context.Context, kv KV, key []byte) (*etcdserverpb.ResponseHeader, error) {
 	res, err := kv.Txn(ctx, &etcdserverpb.TxnRequest{Success: []*etcdserverpb.RequestOp{remove(key)}})
 	if err != nil {

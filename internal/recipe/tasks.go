@@ -19,8 +19,8 @@ func (t *Tasks) Go(do func()) bool {
 	return !t.ended
 }
 
-// End waits until all goroutines have ended. No other is started from then on. It may be
-// called more than once.
+// End prevents Go from starting new goroutines, and waits for the running ones. It may be called more than
+// once.
 func (t *Tasks) End() {
 	t.mu.Lock()
 	t.ended = true

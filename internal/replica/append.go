@@ -21,8 +21,8 @@ type appends struct {
 	written  uint64            // bytes of all entries so far
 }
 
-// slowSync keeps a slow disk from blocking the loop: if the last sync took longer, writes go to
-// the append goroutine.
+// slowSync is the sync duration above which the following writes go to the append goroutine, so that a slow
+// disk does not block the loop.
 const slowSync = 5 * time.Millisecond
 
 // gather returns the append tasks to write, and whether they need a sync. A commit index alone
@@ -117,8 +117,8 @@ func (r *Core) WriteLog(tasks []*raft.Append) {
 
 // writeLog writes tasks and returns the duration of the sync.
 //
-// After an error it writes nothing more. The log itself continues after a full disk, and would
-// accept entries of a new leader without the ones before them.
+// After an error it writes nothing more. wal.Log stays usable after a disk-full error, so it would accept a
+// new leader's entries although earlier ones are missing.
 func (r *Core) writeLog(tasks []*raft.Append, sync bool) (took time.Duration, err error) {
 	if r.appendFailed != nil {
 		return 0, r.appendFailed

@@ -20,11 +20,11 @@ type outcome struct {
 // ApplyEntries is the apply stage: it applies a task and reports to the inbox.
 func (r *Core) ApplyEntries(a *raft.Apply) { r.inbox.putApplied(finished{a, r.apply(a)}) }
 
-// apply applies a task. If this member becomes an established leader within the task, it
-// applies it in two parts, with OnBecomeLeader in between.
+// apply applies a task. If this member becomes an established leader within the task, the task is applied in
+// two parts, with a call of OnBecomeLeader in between.
 //
-// After an error it applies nothing more. The next tasks may wait in the queue of the stage
-// already, and the state would lack the entries of the failed one for ever.
+// After an error it applies nothing more. Later tasks may already be queued for the stage. If they were
+// applied, the state would permanently lack the entries of the failed task.
 func (r *Core) apply(a *raft.Apply) (o outcome) {
 	if r.applyFailed != nil {
 		return outcome{err: r.applyFailed}
@@ -48,8 +48,9 @@ func (r *Core) apply(a *raft.Apply) (o outcome) {
 	return o
 }
 
-// takesOver finds the first entry of the term in which this member leads. takes is false if an
-// entry of that term was applied before.
+// takesOver returns the position in entries of the first entry of the term in which this member leads. The
+// second result is false if the last entry is not of such a term, or if OnBecomeLeader is nil or was already
+// called for that term.
 func (r *Core) takesOver(entries []*raftpb.Entry) (own int, takes bool) {
 	term := entries[len(entries)-1].GetTerm()
 	if r.c.OnBecomeLeader == nil || term == r.tookOver {

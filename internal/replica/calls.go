@@ -50,7 +50,7 @@ func (c *calls) take(id uint64) Caller {
 	return caller
 }
 
-// expire answers the calls that have timed out. why returns the error for a deadline.
+// expire answers the calls that have timed out. The callback why maps a call's deadline to its error.
 func (c *calls) expire(now int64, why func(deadline int64) error) {
 	type lateCall struct {
 		caller   Caller

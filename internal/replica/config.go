@@ -27,9 +27,9 @@ type Config struct {
 	// among all members and all their starts. Otherwise a late answer could be taken for the
 	// answer to another barrier.
 	FirstRead uint64
-	// Connected, if set, reports whether this member is connected with another. Proposals for a
-	// leader wait for the connection, up to half of RequestTicks, because earlier messages may
-	// be lost. It is called on the loop's goroutine and does not block.
+	// Connected, if set, reports whether this member is connected with another. Proposals for a leader wait
+	// for the connection, up to half of RequestTicks, because messages sent before it exists may be lost.
+	// Connected is called on the loop's goroutine and does not block.
 	Connected func(id uint64) bool
 	// OnConfChange, if set, is called when the configuration has changed, on the loop's
 	// goroutine and after the new one was published. It does not block.
@@ -48,7 +48,7 @@ type Config struct {
 	// RequestTicks is the timeout of a proposal or a read. RetryTicks is the timeout of one
 	// round of read barriers.
 	RequestTicks, RetryTicks int64
-	Logger                   *zap.Logger
+	Logger                   *zap.Logger // may be nil
 }
 
 // State is the replicated state, as the replica uses it.
@@ -72,9 +72,9 @@ type State interface {
 	// Sweep does about a millisecond of background work, and reports whether there is more. It
 	// never runs at the same time as Apply. An error means that this member cannot continue.
 	Sweep() (more bool, err error)
-	// Checkpoint makes a copy of the state on disk for a follower that has fallen behind, and
-	// returns the position of the last entry in it. It runs on a goroutine of its own, at the
-	// same time as all else, and may take long.
+	// Checkpoint makes a copy of the state on disk for a follower that has fallen behind, and returns the
+	// position of the last entry in it. It runs on a goroutine of its own, concurrently with the other
+	// methods, and may take a long time.
 	Checkpoint() (*raftpb.SnapshotMetadata, error)
 	// Discard deletes the copy that was made at index.
 	Discard(index uint64)

@@ -39,7 +39,7 @@ type Core struct {
 	reads    reads
 
 	appends  appends
-	applying int           // apply tasks on the other goroutine, or in waiting
+	applying int           // apply tasks on the apply goroutine or in r.waiting
 	waiting  []*raft.Apply // apply tasks that wait until appends.changing is 0
 	install  install
 	offered  []*raftpb.SnapshotMetadata // snapshots that were given to raft
@@ -64,7 +64,7 @@ type Core struct {
 	prepareFailed atomic.Bool
 }
 
-// NewCore builds a Core. It owns Node and Log from then on.
+// NewCore builds a Core. The Core takes ownership of c.Node and c.Log.
 func NewCore(c Config, stages Stages) *Core {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
@@ -76,7 +76,7 @@ func NewCore(c Config, stages Stages) *Core {
 	return r
 }
 
-// Turn does the work that raft returns, then processes the inbox, until there is neither. After
+// Turn does the work that raft returns, then processes the inbox, and repeats until both are exhausted. After
 // an error the member must stop; the owner still calls Finish.
 func (r *Core) Turn() error {
 	for {

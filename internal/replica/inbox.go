@@ -22,8 +22,8 @@ type Caller interface {
 	Done(result any, err error)
 }
 
-// Bounds of the inbox. Requests above them are refused at once, so that a flood costs answers
-// but no memory.
+// Bounds of the inbox. Requests beyond them are refused at once, so that a flood of requests cannot exhaust
+// memory.
 const (
 	maxQueuedBytes     = raft.MaxEntryBytes
 	maxQueuedProposals = 200_000
@@ -174,8 +174,8 @@ func (b *inbox) reportRemoved(by uint64) {
 	b.mu.Unlock()
 }
 
-// tick records that time has passed. Several waiting ticks count as one: after a delay of its
-// own, the loop must not conclude that all other members were silent.
+// tick records that time has passed. Several pending ticks count as one. Otherwise a loop that had stalled
+// would conclude that all other members were silent.
 func (b *inbox) tick() {
 	b.mu.Lock()
 	b.mu.ticks = 1
@@ -263,8 +263,8 @@ func (b *batch) empty() bool {
 // maxBatchBytes bounds the entries that are proposed, and so written and synced, at once.
 const maxBatchBytes = 4 << 20
 
-// take moves the contents of the inbox into in and reuses in's slices. Proposals stay in the
-// inbox unless proposals is set.
+// take moves the contents of the inbox into the given batch, and reuses the batch's slices. Proposals are
+// moved only if the proposals argument is true, and only about maxBatchBytes of them.
 func (b *inbox) take(in *batch, proposals bool) {
 	clear(in.proposals)
 	clear(in.reads)

@@ -7,9 +7,9 @@ import (
 	"etcd.alt/internal/raft"
 )
 
-// reads has the pending read barriers. One round of ReadIndex serves all readers that wait when
-// it begins. A round that times out is repeated with a new ID. A late answer to the old round
-// then cannot serve readers that came after it was given.
+// reads has the pending read barriers. One round of ReadIndex serves all readers that wait when it begins. A
+// round that times out is repeated with a new ID. A late answer to the old round then cannot serve readers
+// that arrived after the leader sent that answer.
 //
 // The loop owns it.
 type reads struct {

@@ -38,9 +38,9 @@ func (r *Core) relay(m *raftpb.Message) {
 	}
 }
 
-// handsOver begins to transfer the leadership if this member leads and the proposals remove it. The
-// next leader logs the removal, so the others need not wait for an election. If the transfer
-// fails, this member logs it.
+// handsOver begins to transfer the leadership if this member leads and the proposals remove it. It reports
+// whether it began a transfer. The next leader appends the removal to its log, so the others need not wait
+// for an election. If the transfer fails, this member appends the removal itself.
 func (r *Core) handsOver(m *raftpb.Message) bool {
 	return r.ownRemoval(m.GetEntries()) != 0 && r.c.Node.Status().IsLeader && r.c.Node.TransferToBest()
 }

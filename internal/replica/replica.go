@@ -33,7 +33,7 @@ type Replica struct {
 	err  error         // why it ended by itself; set before done is closed
 }
 
-// New starts a Replica. It owns Node and Log from then on.
+// New starts a Replica. The Replica takes ownership of c.Node and c.Log.
 func New(c Config) *Replica {
 	r := &Replica{
 		appends: newQueue[*raft.Append](),
@@ -69,11 +69,10 @@ func (r *Replica) TransferToBest() { r.core.TransferToBest() }
 // Read calls Core.Read.
 func (r *Replica) Read(c Caller) error { return r.core.Read(c) }
 
-// Deliver processes a message from another member, as Core.Receive does. If the loop sleeps, the
-// calling goroutine runs the turn itself, including a write to the log and its sync. It would
-// otherwise be idle, and a handoff to another goroutine adds noticeably to the latency of a
-// write. Later input is left to the loop, because under load there is always more, and the caller
-// must read the next message.
+// Deliver processes a message from another member, as Core.Receive does. If the loop sleeps, the calling
+// goroutine runs the turn itself, including a write to the log and its sync. That goroutine would otherwise
+// be idle, and a handoff to another goroutine adds noticeably to the latency of a write. Later input is left
+// to the loop, because under load there is always more, and the caller must read the next message.
 func (r *Replica) Deliver(m *raftpb.Message) error {
 	if err := r.core.Receive(m); err != nil {
 		return err

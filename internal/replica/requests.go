@@ -59,15 +59,16 @@ func (r *Core) TransferToBest() { r.inbox.transfer(anybody) }
 // anybody stands for any member; it is no member's ID.
 const anybody = math.MaxUint64
 
-// ReportRemoved reports that another member says this one was removed from the cluster. This member may
-// have missed that. When most voters have said it, the replica stops with ErrRemoved after
-// RetryTicks, so that messages in flight can still arrive. Otherwise it stops after RequestTicks,
-// unless the others may still need it.
+// ReportRemoved reports that another member says this one was removed from the cluster. This member may not
+// have received the removal itself. If most of the other voters have reported it, the replica stops with
+// ErrRemoved after RetryTicks, so that messages in flight can still arrive. Otherwise it stops after
+// RequestTicks, unless the others may still need it.
 func (r *Core) ReportRemoved(by uint64) { r.inbox.reportRemoved(by) }
 
 // Kick wakes the loop if Propose, Read or Receive has queued something since the last Kick. Otherwise
 // it costs one atomic load, so a connection can call it after reads that it has answered itself.
 func (r *Core) Kick() { r.inbox.announce() }
 
-// Tick advances the logical clock by one.
+// Tick advances the logical clock by one. Ticks that arrive before the loop has processed the previous one
+// are dropped.
 func (r *Core) Tick() { r.inbox.tick() }

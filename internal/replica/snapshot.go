@@ -126,7 +126,7 @@ type checkpoint struct {
 	wait    int64  // ticks of the last pause; 0 after a success
 }
 
-// failed delays the next copy, longer with each failure in a row: from least to most ticks.
+// failed delays the next copy. The delay doubles with each consecutive failure, within [least, most] ticks.
 // Each copy costs a flush. Without the delay, a receiver without enough disk space would cause
 // ten copies a second.
 func (c *checkpoint) failed(now, least, most int64) {
@@ -134,8 +134,8 @@ func (c *checkpoint) failed(now, least, most int64) {
 	c.pause = now + c.wait
 }
 
-// upkeepCopy starts a copy for a follower that needs one. It deletes a copy that no follower
-// has asked for in time.
+// upkeepCopy starts a copy for a follower that needs one. It deletes a copy that is not being sent if this
+// member no longer leads, or if the copy was offered more than RequestTicks ago.
 func (r *Core) upkeepCopy(leads bool) {
 	node := r.c.Node
 	node.Unpin()
@@ -169,8 +169,9 @@ func (r *Core) copied(c *copied) {
 	r.c.Node.Offer(c.meta)
 }
 
-// snapshotSent processes the result of a MsgSnap. It may be that of an earlier snapshot, which was
-// given up because its receiver was not active. The present copy is for another member then.
+// snapshotSent processes the result of a MsgSnap. The result may belong to an earlier snapshot, which was
+// given up because its receiver was not active. In that case the present copy is for another member, and is
+// kept.
 func (r *Core) snapshotSent(s snapshotSent) {
 	r.c.Node.ReportSnapshot(s.to, s.ok)
 	if s.to == r.c.Node.Receiver() {

@@ -13,8 +13,8 @@ type Status struct {
 	CanReadLocally bool
 	// Progress is the leader's view of the members at the last tick; nil on other members.
 	Progress []raft.Progress
-	// LeaderChanges counts the changes of the leader that this member has seen, including the
-	// first leader and one that returns.
+	// LeaderChanges counts the changes of the leader that this member has seen, including the first leader
+	// and a leader that returns after a period without one.
 	LeaderChanges uint64
 	// SlowReads counts rounds of read barriers that timed out and were repeated. FailedReads
 	// counts reads that timed out.

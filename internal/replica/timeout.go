@@ -20,8 +20,9 @@ var (
 	errConnectionLost = timeout{errs.TimeoutDueToConnectionLost}
 )
 
-// timedOut returns the error of a proposal after its deadline. The proposal may be lost with an
-// earlier leader. Without a connected leader it was not sent.
+// timedOut returns the error of a proposal after its deadline. If there is no connected leader now, the
+// likely cause is the lost connection. If the leader or the term has changed since the proposal was made, it
+// may have been lost with the earlier leader.
 func (r *Core) timedOut(deadline int64) error {
 	s := r.c.Node.Status()
 	switch {
