@@ -220,8 +220,8 @@ func (c *Conn) endedLocked(call *Call, done bool) {
 	}
 	if !call.remoteEnded {
 		if call.m == nil {
-			// An HTTP client may still be sending its body. The engine drops the body, and
-			// resets the stream only if it goes on for long.
+			// An HTTP client may still be sending its body. The engine drops the body, and resets
+			// the stream only if the body has not ended after lingerTime.
 			call.lingers = true
 			call.deadline = c.s.now() + int64(lingerTime)
 			c.scheduleLocked(call)
@@ -293,8 +293,8 @@ func (in *inbound) wasReset(id uint32) bool {
 	return false
 }
 
-// creditLocked credits n bytes to the connection's receive window. It sends a frame for each
-// quarter of the window.
+// creditLocked credits n bytes to the connection's receive window. It queues a WINDOW_UPDATE once
+// the credit reaches a quarter of ConnWindow.
 func (c *Conn) creditLocked(n int64) {
 	if c.local != nil {
 		c.local.moved.Broadcast()
@@ -326,7 +326,7 @@ func (c *Conn) creditStreamLocked(call *Call) {
 
 // partialLocked counts n bytes of an incomplete message. The connection is credited at once, so
 // that large messages that arrive together cannot use up its window and block each other.
-// PartialBytes limits them. partialLocked returns false if the limit is exceeded, but a message
+// partialLocked returns false if the incomplete messages exceed PartialBytes, except that a message
 // that got its window from grantLocked may always complete.
 func (c *Conn) partialLocked(call *Call, n int64) bool {
 	in := &c.mu.in
@@ -346,10 +346,11 @@ func (c *Conn) completeLocked(call *Call) {
 	c.ungrantLocked(call)
 }
 
-// grantLocked opens the stream's window for the rest of an accepted message, now or when others
-// are complete.
+// grantLocked opens the stream's window for the rest of an accepted message. If the grants would
+// exceed half of PartialBytes, the call waits until other messages are complete.
 func (c *Conn) grantLocked(call *Call, rest int64) {
-	// One byte more: on a stream with a closed window, some clients do not even send the end.
+	// Grant one extra byte: some clients do not even send END_STREAM while the stream's window is
+	// zero.
 	need := rest + 1 - call.recvWindow
 	if need <= 0 {
 		return

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// headers is a decoded request header block. After its fields were added it does not change, so
+// headers is a decoded request header block. It does not change once its fields have been added, so
 // several calls may share it.
 type headers struct {
 	method, scheme, path, authority string

@@ -43,9 +43,10 @@ type Limits struct {
 	// IdleTimeout drains a connection that had no open call for that long. The default 0 means
 	// never, as with other gRPC servers.
 	IdleTimeout time.Duration
-	// WriteBuffer limits the replies that wait on a connection. Above it no further handler
-	// runs. If the socket is what blocks them, reading stops, too. StreamBuffer limits the data
-	// of streams that waits for the client's windows. The default is 1 MiB.
+	// WriteBuffer limits the replies that wait on a connection. Above the limit, no new handler
+	// runs. If the output that waits for the socket alone exceeds it, reading stops, too. Stream
+	// data that waits for the client's windows counts against StreamBuffer instead. WriteBuffer
+	// defaults to 1 MiB.
 	WriteBuffer int
 	// StreamBuffer is how many bytes may wait on a Stream before Send blocks. The default is 64
 	// KiB.
@@ -60,18 +61,17 @@ type Limits struct {
 	// handled. The default is 4 MiB.
 	ConnWindow int
 	// StreamWindow is the initial receive window of a stream. Except for padding, it is extended only
-	// after the
-	// length prefix of a message was accepted. The default is 64 KiB.
+	// after the length prefix of a message has been accepted. The default is 64 KiB.
 	StreamWindow int
-	// PartialBytes limits the bytes of incomplete messages per connection. The call that exceeds
-	// it fails with ResourceExhausted. Window grants beyond StreamWindow total at most half of
-	// it, unless a single message needs more. A message with a grant may always complete. The
-	// default is 64 MiB: 1,000 large requests that arrive together.
+	// PartialBytes limits the bytes of incomplete messages per connection. The call that exceeds it
+	// fails with ResourceExhausted. Window grants beyond StreamWindow total at most half of it,
+	// unless a single message needs more. A message with a grant may always complete. The default
+	// is 64 MiB, enough for about 1,000 requests that each fill the default StreamWindow.
 	PartialBytes int
-	// PingInterval is the least time between a client's PINGs while a stream is open and
-	// nothing is sent to it. PingIdleInterval is the same without an open stream. The third
-	// PING that comes too early is answered with GOAWAY "too_many_pings". The defaults are 5 s
-	// and 2 h.
+	// PingInterval is the minimum time between a client's PINGs while a stream is open and the
+	// server sends no HEADERS or DATA. PingIdleInterval is the same without an open stream. The
+	// third PING that comes too early is answered with GOAWAY "too_many_pings". The defaults are 5
+	// s and 2 h.
 	PingInterval, PingIdleInterval time.Duration
 	// KeepaliveInterval is how long a client may be silent before the server sends a PING.
 	// KeepaliveTimeout is how long the answer may take before the connection is closed. The

@@ -114,9 +114,9 @@ func (a address) Network() string { return "tcp" }
 // String implements net.Addr.
 func (a address) String() string { return string(a) }
 
-// Send passes a request message to the method, which owns it from then on. It blocks while the
-// method has not received the previous one. io.EOF means that the call has ended; Recv returns
-// the reason.
+// Send passes a request message to the method, which takes ownership of it. Send blocks until a
+// stream handler has received the previous message. io.EOF means that the call has ended; Recv
+// returns the reason.
 func (l *LocalCall) Send(m []byte) error {
 	c, call := l.c, l.call
 	if limit := c.s.limits.MaxMessage; len(m) > limit {
@@ -174,7 +174,7 @@ func (l *LocalCall) CloseSend() {
 }
 
 // runInline runs an inline method. If the request came over HTTP/2, it waits for its turn on that
-// connection (see takeTurn). It returns false if the call had ended before.
+// connection (see takeTurn). It returns false if the call has already ended.
 func (l *LocalCall) runInline() bool {
 	c, call := l.c, l.call
 	if request := c.local.request; request != nil {

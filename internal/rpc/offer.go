@@ -7,8 +7,8 @@ import "golang.org/x/net/http2"
 // bytes are copied. Offer never blocks and does not send; Flush does, or the next output of the
 // connection.
 //
-// Any goroutine may call Offer, also during Send and Recv. It returns false if nothing was
-// queued. After the end of the call it returns true, because the messages are not needed any
+// Any goroutine may call Offer, even concurrently with Send and Recv. It returns false if nothing
+// was queued. After the end of the call it returns true, because the messages are not needed any
 // more.
 func (s *Stream) Offer(messages []byte, n, budget int) bool {
 	call := s.call
@@ -24,7 +24,7 @@ func (s *Stream) Offer(messages []byte, n, budget int) bool {
 	call.sendHeadersLocked(s.header)
 	rest := call.writeNowLocked(messages)
 	if len(rest) > 0 && len(messages) > bulkSize {
-		call.bulk = true // also if the rest is small
+		call.bulk = true // even if the rest is small
 	}
 	for len(rest) > 0 { // in pieces, so that the memory of sent pieces is freed
 		piece := rest[:min(len(rest), maxFrame)]
@@ -68,9 +68,10 @@ type roomWait struct {
 	ready func()
 }
 
-// Writable reports whether at most below bytes of the stream wait for the client. If there are
-// more, ready is called once, when there are fewer or when the call has ended. It is called
-// under the connection's lock, so it must only pass work on.
+// Writable reports whether the stream's queued bytes are within the threshold given by below, or
+// the call has ended. If it returns false, ready is called once, when the queue has shrunk to the
+// threshold or the call ends. ready runs under the connection's lock, so it must only hand work to
+// another goroutine.
 func (s *Stream) Writable(below int, ready func()) bool {
 	call := s.call
 	c := call.conn
@@ -98,7 +99,7 @@ func (call *Call) tellRoomLocked() {
 	call.waits = kept
 }
 
-// StopRecv makes the present and all later calls of Recv return io.EOF. Messages that were not
+// StopRecv makes a pending call and all later calls of Recv return io.EOF. Messages that were not
 // received are dropped. Use it to end a handler from another goroutine.
 func (s *Stream) StopRecv() {
 	call := s.call

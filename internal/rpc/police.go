@@ -59,8 +59,9 @@ func (c *Conn) floodLocked() error {
 // calls with one deadline.
 const youngCall = time.Second
 
-// rapidLocked reports whether the client's reset of a call counts against ResetBurst. A call
-// close to its deadline does not count: it would end soon anyway.
+// rapidLocked reports whether the client's reset of a call counts against ResetBurst. A call does
+// not count if the time left until its deadline is at most an eighth of its age: it would end soon
+// anyway.
 func (c *Conn) rapidLocked(call *Call) bool {
 	now := c.s.now()
 	age := now - call.began

@@ -141,9 +141,9 @@ func (c *Conn) onFrame(f http2.Frame) error {
 	return c.flood() // GOAWAY of the client, unknown types
 }
 
-// widenLocked gives all streams the client's new initial window. widest is the largest value in
-// the same frame. This visits each open call under the lock, so it counts as several control
-// frames.
+// widenLocked gives all streams the client's new initial window. widest is the largest value in the
+// same SETTINGS frame. widenLocked visits each open call under the lock, so it charges one control
+// token per callsForAFrame calls.
 func (c *Conn) widenLocked(window, widest int64) error {
 	for range len(c.mu.calls) / callsForAFrame {
 		if err := c.flood(); err != nil {
@@ -378,8 +378,8 @@ func (c *Conn) blockFragment(p []byte, end bool) error {
 	return nil
 }
 
-// onBlock decodes a complete header block, then opens a call or ends the request of one. Every
-// block must be decoded, because it may change HPACK's table.
+// onBlock decodes a complete header block, then opens a call or ends the request of an open call.
+// Every block must be decoded, because it may change HPACK's table.
 func (c *Conn) onBlock(raw []byte) error {
 	b := &c.block
 	if h := b.cache.find(raw); h != nil {
@@ -500,7 +500,7 @@ const (
 )
 
 // feed adds bytes until the message is complete, and returns the rest. It allocates at most about
-// twice as much memory as it got bytes.
+// twice the number of bytes received.
 func (a *assembler) feed(p []byte, max int) ([]byte, feedState) {
 	if a.have < 5 {
 		n := copy(a.prefix[a.have:], p)

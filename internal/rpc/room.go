@@ -23,10 +23,10 @@ type roomCall struct {
 }
 
 // ReserveReply reports whether a reply of about size bytes may be made now. If too many replies
-// wait for the client or are being made, it returns false, and ready is called when the reply
-// may be made. It is called under the connection's lock, so it must only pass work on. It is
-// not called if the call ends before that. The call must have been kept. A LocalCall asks for
-// room on the connection of its HTTP/2 request. If ready is nil, the call does not wait for room.
+// wait for the client or are being made, it returns false, and ready is called when the reply may
+// be made, unless the call ends first. ready runs under the connection's lock, so it must only hand
+// work to another goroutine. The call must have been kept. A LocalCall asks for room on the
+// connection of its HTTP/2 request. If ready is nil, the call does not wait for room.
 func (call *Call) ReserveReply(size int, ready func()) bool {
 	c := call.conn
 	if c.local != nil {
@@ -90,7 +90,8 @@ func (c *Conn) giveRoomLocked() {
 	}
 }
 
-// streams is called when the response to a web request turns out to be a stream.
+// streams marks the response to a web request as a stream, so that its queued data no longer counts
+// as a reply.
 func (call *Call) streams() {
 	c := call.conn
 	c.mu.Lock()

@@ -62,9 +62,9 @@ type Options struct {
 	Ended func(path string, mark any, code codes.Code)
 	// Latency enables MethodStats.Took. It costs one reading of the clock per call.
 	Latency bool
-	// SlowAfter, if above zero, calls Slow at the end of each call of an inline handler that
-	// took at least that long. Slow is called under locks: it must not block or call the
-	// engine. Latency and SlowAfter share one reading of the clock.
+	// SlowAfter, if above zero, makes the engine call Slow at the end of each call of an inline
+	// handler that took at least that long. Slow is called under locks: it must not block or call
+	// the engine. Latency and SlowAfter share one reading of the clock.
 	SlowAfter time.Duration
 	Slow      func(path string, remote net.Addr, took time.Duration, code codes.Code)
 	// Trace, if set, is called when a call ends, under the lock of its connection. It must not
@@ -165,9 +165,9 @@ func NewServer(o Options) (*Server, error) {
 func (s *Server) now() int64 { return int64(time.Since(s.epoch)) }
 
 // Serve accepts connections from l until the server is shut down or closed (then it returns
-// ErrServerClosed) or l is closed. It logs other errors of l, and calls Accept again after a
-// pause. Serve closes l. Connections may be plain TCP, unix sockets or *tls.Conn. Others work,
-// too, but the connection's writer must do each of their writes.
+// ErrServerClosed) or l is closed. It logs other errors of l, and calls Accept again after a pause.
+// Serve closes l. Connections may be of any type. Except on plain TCP and unix sockets, every write
+// goes through the connection's writer goroutine; that includes *tls.Conn.
 func (s *Server) Serve(l net.Listener) error { return s.ServeOnly(l, All) }
 
 // ServeOnly does the same as Serve for a listener with some of the protocols.
@@ -235,7 +235,7 @@ func (s *Server) refused(remote net.Addr, serverName string, err error) {
 	}
 }
 
-// adopt moves a connection from pending to the HTTP/2 ones.
+// adopt moves an HTTP/2 connection from pending to conns. It returns false if the server is closed.
 func (s *Server) adopt(c *Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -64,7 +64,7 @@ func (w *SizedWriter) Buffer(n int) ([]byte, error) {
 	return takeBuffer(n), nil
 }
 
-// Send sends the next piece, in a buffer from Buffer. The engine owns it from then on.
+// Send sends the next piece, in a buffer from Buffer. The engine takes ownership of b.
 func (w *SizedWriter) Send(b []byte) error {
 	if len(b) > w.left {
 		return fmt.Errorf("%w: %d bytes too many", ErrSizeMismatch, len(b)-w.left)

@@ -86,8 +86,8 @@ func (c *counters) add(o counters) {
 	}
 }
 
-// takeCounters returns the counters and replaces them by empty ones. Calls that end after their
-// connection are then not counted twice.
+// takeCounters returns the counters and replaces them with empty ones, so that calls that end after
+// their connection are not counted twice.
 func (c *Conn) takeCounters() counters {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -80,8 +80,8 @@ func (c *Conn) onTimer() {
 	c.flushLocked()
 }
 
-// keepaliveLocked sends a PING to a client that was silent for long, and closes the connection
-// if it was not answered.
+// keepaliveLocked sends a PING to a client that has been silent for KeepaliveInterval, and closes
+// the connection if the client stays silent for KeepaliveTimeout after the PING.
 func (c *Conn) keepaliveLocked(now int64) {
 	l := &c.s.limits
 	heard := c.lastRead.Load()

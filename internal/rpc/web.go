@@ -72,8 +72,9 @@ func (s *Server) handshake(nc net.Conn, br *bufio.Reader) (protocol, *tls.Connec
 	return protoH2, state
 }
 
-// sniffH1 searches the version at the end of the first line. Input in any other protocol, such
-// as a broken HTTP/2 preface, gets no answer. The error means that the line did not end.
+// sniffH1 looks for an HTTP/1 version in the first line. Input in any other protocol, such as a
+// broken HTTP/2 preface, gets no answer. An error means that reading failed before the end of the
+// line.
 func sniffH1(br *bufio.Reader) (protocol, error) {
 	for {
 		b, _ := br.Peek(br.Buffered())
@@ -195,7 +196,8 @@ func (c *h1Conn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-// Write closes the connection of a client that reads nothing for too long.
+// Write writes p in pieces of at most maxFrame bytes, and fails if a piece takes longer than
+// WriteStall.
 func (c *h1Conn) Write(p []byte) (int, error) {
 	total := 0
 	for {
@@ -364,7 +366,7 @@ type webWriter struct {
 	buf    []byte // body bytes that are not queued yet
 }
 
-const webBuffer = 4 << 10 // a smaller body gets a content-length automatically
+const webBuffer = 4 << 10 // an unflushed body up to this size gets a content-length automatically
 
 func (w *webWriter) Header() http.Header { return w.header }
 
@@ -408,7 +410,7 @@ func (w *webWriter) Write(p []byte) (int, error) {
 }
 
 // SetReadDeadline is called by http.ResponseController. It supports only a time in the past:
-// present and later reads of the body then end.
+// pending and later reads of the body then fail instead of blocking.
 func (w *webWriter) SetReadDeadline(t time.Time) error {
 	if t.IsZero() || time.Until(t) > 0 {
 		return http.ErrNotSupported
@@ -421,8 +423,8 @@ func (w *webWriter) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// Flush sends the body written so far. The response is a stream from then on: its queue has a
-// limit of its own, and does not block other calls.
+// Flush sends the body written so far. After the first Flush the response counts as a stream: its
+// queue has a limit of its own, and does not block other calls.
 func (w *webWriter) Flush() {
 	w.WriteHeader(200)
 	w.call.streams()

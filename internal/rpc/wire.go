@@ -6,9 +6,9 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// Frames and header blocks are written by appending bytes. The Framer would cost a call and a
-// copy each. This side of HPACK uses no dynamic table, so the blocks of an ordinary reply are
-// constants.
+// Frames and header blocks are written by appending bytes. http2.Framer would cost a call and a
+// copy for each frame. This side of HPACK uses no dynamic table, so the blocks of an ordinary reply
+// are constants.
 
 func appendFrameHeader(b []byte, n int, t http2.FrameType, flags http2.Flags, id uint32) []byte {
 	return append(b, byte(n>>16), byte(n>>8), byte(n), byte(t), byte(flags), byte(id>>24), byte(id>>16), byte(id>>8), byte(id))

@@ -116,7 +116,7 @@ func (c *Conn) takeLocked() {
 	}
 }
 
-// giveBackLocked frees large buffers that were not needed for a while. Most connections are
+// giveBackLocked frees large buffers that have not been needed for quietAfter. Most connections are
 // idle most of the time, and many have had a large answer once.
 func (c *Conn) giveBackLocked(now int64) {
 	o := &c.mu.out
@@ -147,8 +147,8 @@ func (c *Conn) startWriterLocked() {
 	}
 }
 
-// routineWrite is the only goroutine that blocks on writes to the socket. A plain connection
-// starts it when a write does not fit for the first time. It ends with the connection, and
+// routineWrite is the only goroutine that blocks on writes to the socket. A plain connection starts
+// it the first time that the socket does not accept a whole write. It ends with the connection, and
 // Server.Close waits for it.
 func (c *Conn) routineWrite() {
 	defer c.s.wg.Done()
@@ -170,7 +170,7 @@ func (c *Conn) routineWrite() {
 		}
 		c.takeLocked()
 		if len(o.sending) == 0 {
-			// An old deadline would fail the next write that does not block.
+			// If the deadline stayed set, it could expire and fail the next non-blocking write.
 			c.nc.SetWriteDeadline(time.Time{})
 			o.blocked = false
 			c.roomNowLocked()

@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-// Socket is the socket of a connection. One goroutine may read at a time, and one may write. The deadlines of the connection hold.
+// Socket is the socket of a connection. One goroutine may read at a time, and one may write. The deadlines of the
+// connection apply.
 type Socket struct {
 	rc      syscall.RawConn
 	in, out transfer
