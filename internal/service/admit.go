@@ -32,8 +32,9 @@ type replyEstimate struct {
 	large bool // the estimate exceeded its limits, so a worker must check the request
 }
 
-// admit reports whether a write may be proposed now. fits estimates the reads for its answer. If
-// admit returns false, the caller passes the estimate to admitLater.
+// admit reports whether a write may be proposed now. The callback fits estimates the size of the
+// records that the reply needs. If admit returns false, the caller passes the estimate to
+// admitLater.
 func (s *Service) admit(c *rpc.Call, fits func(*mvcc.View, *mvcc.Room) bool) (replyEstimate, bool) {
 	room := mvcc.Room{Bytes: wholeReply, Visits: wholeVisits}
 	if !fits(s.c.Machine.View().Keys, &room) {

@@ -50,14 +50,15 @@ func (s *Service) alarms(revision int64, list []member.Alarm) *etcdserverpb.Alar
 	return res
 }
 
-// hasRoom reports whether quota and disk have room for a request of this cost. If not, the
-// request need not be proposed. A request without cost always has room, because it may free
-// space.
+// hasRoom reports whether quota and disk have room for a request of this cost. If not, the caller
+// refuses the request without proposing it. A request without cost always has room, because it may
+// free space.
 //
 // If the quota is exceeded, hasRoom raises the alarm NOSPACE. If the disk is low on space, it
-// does not: only this member is affected, and writes resume as soon as there is space.
+// raises no alarm: only this member is affected, and writes resume as soon as there is space.
 //
-// The bytes that the request copies from stored values count for the disk only.
+// copied is the number of bytes that the request copies from stored values. They count against the
+// disk space, but not against the quota.
 func (s *Service) hasRoom(cost, copied int64) bool {
 	if s.c.Quota.Exceeded(s.c.Machine.View().Keys.InUse, cost) {
 		s.raiseNoSpace()

@@ -200,8 +200,8 @@ func (p *pieces) records(field protowire.Number, records [][]byte, later *mvcc.L
 	return later.WriteFields(field, p)
 }
 
-// longestAnswer is the time limit for answering a write, because the answer delays the deletion
-// of compacted records.
+// longestAnswer is the time limit for answering a write, because an unfinished answer delays the
+// deletion of compacted records.
 const longestAnswer = time.Hour
 
 // reply answers a write that was just applied, on the goroutine that applies entries. It

@@ -72,7 +72,7 @@ const (
 	usersBytes = 32 << 20
 )
 
-// roomForUsers refuses a request with which users and roles would exceed their limits.
+// roomForUsers refuses a request that would exceed longestName or usersBytes.
 func (s *Service) roomForUsers(r any) error {
 	var more int
 	switch r := r.(type) {
@@ -244,7 +244,8 @@ func receiveOwn(stream *rpc.Stream, r interface {
 	return nil
 }
 
-// errHash refuses an invalid hash before every member stores it.
+// errHash is returned for an invalid hash from a client. If the hash were proposed, every member
+// would store it.
 var errHash = status.Error(codes.InvalidArgument, "etcdserver: hashedPassword is not a bcrypt hash in base64, or its cost is too high")
 
 // hashPassword sets *hashed to the hash of *plain. If the client has sent a hash, it only
@@ -278,9 +279,9 @@ func passwordError(err error) error {
 	return err
 }
 
-// administerNow proposes a request for the caller's user, for callers that may block. The access
-// check follows a barrier, as for methods.RootLinearizable, because the hash of a password may
-// have taken long.
+// administerNow proposes a request as the user of the call, and blocks until it is applied. The
+// access check follows a barrier, as for methods.RootLinearizable, because hashing the password may
+// have taken a long time.
 func (s *Service) administerNow(ctx context.Context, a access.CallInfo, r *etcdserverpb.InternalRaftRequest) (*etcdserverpb.ResponseHeader, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.c.RequestTimeout, errs.Timeout)
 	defer cancel()

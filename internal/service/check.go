@@ -33,9 +33,9 @@ func checkPut(r *etcdserverpb.PutRequest) error {
 	return nil
 }
 
-// checkTxn checks a transaction and its nested ones. most limits the entries of each list. The
-// limit of a nested transaction is that of its parent, less the length of the parent's longest
-// list.
+// checkTxn checks a transaction and its nested ones. The parameter most limits the entries of each
+// list. The limit of a nested transaction is that of its parent, less the length of the parent's
+// longest list.
 func checkTxn(r *etcdserverpb.TxnRequest, most int) error {
 	if err := checkOps(r, most); err != nil {
 		return err
@@ -166,9 +166,9 @@ func (w *writes) nest(t *etcdserverpb.TxnRequest) error {
 	return nil
 }
 
-// nestingWithin reports whether the transactions in an encoded TxnRequest are nested no deeper
-// than most. It runs before the decoder, which follows a message to any depth. Other defects of
-// the message are left to the decoder.
+// nestingWithin reports whether the transactions in an encoded TxnRequest are nested within the
+// depth limit given by most. It runs before the decoder, which follows a message to any depth.
+// Other defects of the message are left to the decoder.
 func nestingWithin(b []byte, most int) bool {
 	return eachField(b, func(field protowire.Number, op []byte) bool {
 		if field != 2 && field != 3 { // success, failure

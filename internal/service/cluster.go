@@ -124,9 +124,9 @@ func message(m member.Member) *etcdserverpb.Member {
 // proposeChange proposes a membership change and calls reply once it is applied. A non-nil err
 // fails the call. allowed, if set, is checked each time the change is offered to raft.
 //
-// The result of a change can be lost, for example if this member receives the change in a
-// snapshot. The call then succeeds if took finds the change in the membership, and did not find
-// it there before.
+// The result of a change can be lost, for example if this member receives the change in a snapshot.
+// The call then succeeds if the callback took finds the change in the membership, and did not find
+// it there before the proposal.
 func (s *Service) proposeChange(c *rpc.Call, change *raftpb.ConfChange, err error, allowed func() error, took func(*member.View) bool, reply func()) {
 	if err == nil {
 		s.pending.Add(1)

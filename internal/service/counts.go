@@ -40,9 +40,9 @@ func (b byOutcome) of(well bool) *histogram.Histogram {
 
 // counts has the counters of answered requests.
 type counts struct {
-	// direct has the ranges that were executed on arrival. Their execution time equals the
-	// request time, so one observation counts for both ranges and requests; direct has the
-	// buckets of both. Any other range counts in requests when it is answered, and in ranges if
+	// The histogram direct has the ranges that were executed on arrival. Their execution time
+	// equals the request time, so one observation counts for both ranges and requests; direct has
+	// the buckets of both. Any other range counts in requests when it is answered, and in ranges if
 	// it was executed.
 	direct, ranges, requests byOutcome
 	readTxns                 byOutcome

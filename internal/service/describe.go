@@ -34,7 +34,8 @@ func (d *description) text() string {
 
 func (d *description) bytes(name string, v []byte) {
 	if len(v) > 0 {
-		// text cuts longer ones anyway, so the rest need not be quoted.
+		// The method text cuts the description at mostDescribed, so the rest of v need not be
+		// quoted.
 		d.WriteString(name + ":" + strconv.Quote(string(v[:min(len(v), mostDescribed)])) + " ")
 	}
 }

@@ -74,8 +74,8 @@ func (k *keepAlives) end(why error, all bool) {
 	}
 }
 
-// look ends the streams that need a leader if there was none for too long. Only one goroutine
-// may call it.
+// look ends the streams that need a leader once no leader has been known for the duration patience.
+// Only one goroutine may call it.
 func (k *keepAlives) look(known bool, now, patience time.Duration) {
 	if known {
 		k.leaderless = now

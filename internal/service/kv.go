@@ -47,8 +47,8 @@ func (s *Service) rangeKeys(c *rpc.Call) {
 	s.readRange(c, &r, false)
 }
 
-// readRange answers a range at once if all records are in memory, otherwise on a worker. kept
-// means that call and request may outlive this function.
+// readRange answers a range at once if all records are in memory, otherwise on a worker. If kept is
+// set, the call and the request may outlive this function.
 func (s *Service) readRange(c *rpc.Call, r *etcdserverpb.RangeRequest, kept bool) {
 	began := c.StartTime()
 	if kept {
@@ -120,8 +120,8 @@ func keepRange(r *etcdserverpb.RangeRequest) *etcdserverpb.RangeRequest {
 	}
 }
 
-// inView calls read with the published state. It calls it again with the next state if a
-// compaction or a snapshot has made the first one unreadable meanwhile.
+// inView calls read with the published state. If a compaction or a snapshot makes that state
+// unreadable meanwhile, it calls read again with the newest state.
 func (s *Service) inView(read func(*machine.View) error) error {
 	for {
 		if err := read(s.c.Machine.View()); !outdated(err) {
@@ -346,8 +346,8 @@ func (s *Service) checkTxnAnswer(c *rpc.Call) error {
 	return s.checkAnswer(c, r)
 }
 
-// answerTxn answers a read-only transaction on a worker. turn means that a large answer may be
-// sent in pieces now.
+// answerTxn answers a read-only transaction on a worker. If turn is set, the call has its turn in
+// s.answers, and may send a large answer in pieces.
 func (s *Service) answerTxn(c *rpc.Call, r *etcdserverpb.TxnRequest, turn bool) {
 	ranges, size, waits := 0, 0, false
 	err := s.inView(func(view *machine.View) error {

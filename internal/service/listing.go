@@ -35,10 +35,10 @@ func tooLarge(size int) error {
 	return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", size, math.MaxInt32)
 }
 
-// answerRange answers a range of any size. It builds a small one in memory. It sends a large
-// one in pieces from a pinned revision, as fast as the client reads, and never holds it
-// completely. The limit on pins is high, and a client that reads nothing for a minute loses its
-// pin, so slow clients cannot exhaust them.
+// answerRange answers a range of any size. It builds a small one in memory. It sends a large one in
+// pieces from a pinned revision, as fast as the client reads, and never holds all of it in memory.
+// The limit on pins is high, and a client that reads nothing for a minute loses its pin, so slow
+// clients cannot exhaust them.
 //
 // A range in pieces counts as answered when the first piece can be sent.
 func (s *Service) answerRange(c *rpc.Call, r *etcdserverpb.RangeRequest) {

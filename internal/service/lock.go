@@ -17,8 +17,9 @@ import (
 // sessionTTL is the TTL in seconds of the lease for a caller without one.
 const sessionTTL = 60
 
-// waiting returns the context of a call that may block without limit. It also ends when the member
-// stops, or has no leader for too long and the client requires one. The caller must call cancel.
+// waiting returns the context of a call that may block without limit. The context also ends when
+// the member stops. If the client requires a leader, it ends after leaderlessLooks election
+// timeouts without one. The caller must call cancel.
 func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Context, cancel func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	one := &keepAlive{stream: stream, needsLeader: access.NeedsLeader(stream)}

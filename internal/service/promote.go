@@ -89,7 +89,7 @@ const (
 	forwardPause = 100 * time.Millisecond
 )
 
-// PromoteFor does the same as PromoteHere for another member, which forwards the authorization
+// PromoteFor is PromoteHere for a request that another member has forwarded with the authorization
 // of its client. The client's user must have the role root.
 func (s *Service) PromoteFor(ctx context.Context, id uint64, authorization string) error {
 	by, err := s.access.PermissionsAfterBarrier(ctx, access.Authorized(authorization))
@@ -132,8 +132,9 @@ func (s *Service) promoteHere(ctx context.Context, id uint64) error {
 }
 
 // awaitReady returns nil when the learner has enough of the log. The progress that the leader
-// publishes is that of its last tick, so a learner that has just caught up seems to lag. Before
-// it refuses a learner, awaitReady therefore polls the progress for several more ticks.
+// publishes is that of its last tick, so a learner that has just caught up seems to lag. Before it
+// refuses a learner, awaitReady therefore polls the progress for an election timeout, but at most
+// for longestJudgement.
 func (s *Service) awaitReady(ctx context.Context, id uint64) error {
 	patience := time.NewTimer(min(s.c.Watch.ElectionTimeout, longestJudgement))
 	defer patience.Stop()

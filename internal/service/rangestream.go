@@ -63,7 +63,8 @@ func checkRangeStream(r *etcdserverpb.RangeRequest) error {
 // errStreamReplaced ends a stream if a snapshot has replaced the state after a part was sent.
 var errStreamReplaced = status.Error(codes.Unavailable, "etcdserver: the member has installed a snapshot and cannot continue this stream; repeat the request")
 
-// sendParts sends a listing. If outdated is true for its error, nothing was sent.
+// sendParts sends a listing. If it returns an error for which outdated reports true, nothing was
+// sent, and the caller may retry.
 func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.View, r *etcdserverpb.RangeRequest) error {
 	l, err := view.List(r, listBudget)
 	if err != nil {
@@ -108,8 +109,8 @@ func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.
 	return stream.Send(encoded(appendPart(nil, appendRange(last, &mvcc.Result{Count: l.Count, More: l.More}))))
 }
 
-// nextPart returns the number of keys for the next part, so that its size approaches most
-// bytes. keys and bytes describe the previous part.
+// nextPart returns the number of keys for the next part, so that its size approaches the target
+// given by most. The parameters keys and bytes describe the previous part.
 func nextPart(keys, bytes, most int) int {
 	switch {
 	case bytes < most/2:

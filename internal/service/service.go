@@ -78,7 +78,8 @@ type Config struct {
 
 // Peers has the functions through which a member reaches the other members.
 type Peers struct {
-	// ActiveSince returns since when a member has been connected; zero if it is not.
+	// ActiveSince returns the time at which a member became connected, or zero if it is not
+	// connected.
 	ActiveSince func(id uint64) time.Time
 	// Promote asks a member at one of its peer URLs to promote a learner, for the user of the
 	// token. Errors that the member answers with are from package errs.
@@ -328,8 +329,8 @@ func (s *Service) authChanged(err error, by auth.Subject) bool {
 	return errors.Is(err, errs.AuthOldRevision) || by.Revision == 0 && errors.Is(err, errs.UserEmpty)
 }
 
-// retry starts a call over after authChanged, with its credential. Each attempt sees at least
-// one newer change of the users.
+// retry resolves the call's credential again and repeats the proposal, after authChanged has
+// reported true. Each attempt sees at least one newer change of the users.
 func (p *proposed) retry() {
 	s, c := p.service, p.call
 	if c.Finished() {
@@ -351,8 +352,8 @@ func (p *proposed) retry() {
 	s.Kick()
 }
 
-// propose proposes the payload of a call for the user by. answer is called with the result,
-// possibly before propose returns.
+// propose proposes the payload of a call on behalf of a user. The callback answer is called with
+// the result, possibly before propose returns.
 func (s *Service) propose(c *rpc.Call, what *replicated, by auth.Subject, answer func(*Service, *rpc.Call, *machine.Result)) {
 	s.proposePayload(c, what, c.Payload(), by, answer)
 }
@@ -429,9 +430,9 @@ func (b *barrier) fail(err error) {
 	fail(b.call, err)
 }
 
-// linearizable calls read, which answers c, when the published state has all writes that were
-// acknowledged before. If the barrier fails, it passes the error to failed, unless that is nil,
-// and answers c with the error.
+// linearizable calls read, which answers c, once the published state has all writes that were
+// acknowledged before the call. If the barrier fails, linearizable passes the error to the optional
+// callback failed, and answers c with the error.
 func (s *Service) linearizable(c *rpc.Call, read func(), failed func(error)) {
 	if s.c.Replica.CanReadLocally() {
 		read()

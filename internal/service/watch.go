@@ -53,8 +53,8 @@ func (c WatchConfig) withDefaults() WatchConfig {
 	return c
 }
 
-// controlBytes is how far the answers to requests may exceed the budget of a stream. Beyond
-// that, the stream's next request is not read.
+// controlBytes is how far the answers to requests may exceed the budget of a stream. As long as
+// they exceed it by more, the stream's next request is not read.
 const controlBytes = 64 << 10
 
 // watches has the streams of watchers, the hub and its goroutines.

@@ -36,8 +36,8 @@ func (w *workers) start() {
 	}
 }
 
-// do runs a function on a worker, which answers c. The call must have been kept. If the queue
-// is full, or the workers have stopped, do answers c with an error and returns false.
+// do queues run, which must answer c, for a worker. The call must have been kept. If the queue is
+// full, or the workers have stopped, do answers c with an error and returns false.
 func (w *workers) do(c *rpc.Call, run func()) bool {
 	w.mu.Lock()
 	switch {
