@@ -17,7 +17,7 @@ func readAtOnce(f vfs.File, b []byte, offset int64) bool {
 	}
 	v := unix.Iovec{Base: unsafe.SliceData(b)}
 	v.SetLen(len(b))
-	// The kernel takes the offset in two halves, of which 64-bit systems use the first alone.
+	// The kernel takes the offset in two halves, of which 64-bit systems use only the first.
 	n, _, e := unix.RawSyscall6(unix.SYS_PREADV2, fd, uintptr(unsafe.Pointer(&v)), 1, uintptr(offset), uintptr(uint64(offset)>>32), unix.RWF_NOWAIT)
 	return e == 0 && int(n) == len(b)
 }

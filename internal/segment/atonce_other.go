@@ -4,5 +4,5 @@ package segment
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 
-// readAtOnce reports that the bytes may have to be read from the disk.
+// readAtOnce always returns false: on this platform, any read may wait for the disk.
 func readAtOnce(vfs.File, []byte, int64) bool { return false }

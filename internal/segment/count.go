@@ -37,7 +37,7 @@ func (c *Counter) Close() error {
 	return c.set.drop()
 }
 
-// Counted must be called when all records are counted. Before that, Rewrite does nothing.
+// Counted must be called when all records are counted. Until it is called, Rewrite does nothing.
 func (l *Log) Counted() { l.counted.Store(true) }
 
 // Dropped is a record that is not needed any more.

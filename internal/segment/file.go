@@ -33,8 +33,8 @@ func (f *file) close() error {
 	return f.reads.Close()
 }
 
-// waste has the replaced segments that no reader needs any more. A reader that ends does not delete them itself, because that would block
-// its goroutine.
+// waste has the replaced segments that no reader needs any more. If the last reader deleted a segment itself, its
+// goroutine would wait for the disk.
 type waste struct {
 	sync.Mutex
 	paths  []string

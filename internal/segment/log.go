@@ -70,7 +70,8 @@ func New(o Options) *Log {
 	return l
 }
 
-// Append adds records in memory. Their revisions must be greater than all before. The log keeps the values, which must not change.
+// Append adds records in memory. Their revisions must be greater than those of all earlier records. The log keeps the
+// values, which must not change.
 func (l *Log) Append(records []Record) {
 	var bytes int64
 	for i := range records {
@@ -102,7 +103,8 @@ func (l *Log) Bytes() (n int64) {
 	return n
 }
 
-// full returns the size at which a segment is sealed. It grows with the size of the log, so that the number of files does not.
+// full returns the size at which a segment is sealed. The size grows with the log, up to mostBytes, so that the number
+// of files stays near Options.Files.
 func (l *Log) full(parts []part) int64 {
 	var bytes int64
 	for i := range parts {
@@ -118,7 +120,7 @@ func (l *Log) hold() *set {
 	return l.mu.now
 }
 
-// Flush makes durable all records that were appended before.
+// Flush makes all records appended so far durable.
 func (l *Log) Flush() error {
 	w := &l.writing
 	w.Lock()
@@ -321,8 +323,8 @@ func (l *Log) Link(dir string, keep func() error) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Close seals the newest segment if sealed is set, and closes the files. It does not flush. No other method may be called after it. Open
-// readers can still be used.
+// Close seals the newest segment if sealed is set, and closes the files. It does not flush. No other method may be
+// called after it. Existing Readers remain usable.
 func (l *Log) Close(sealed bool) error {
 	w := &l.writing
 	w.Lock()

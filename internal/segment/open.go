@@ -19,9 +19,9 @@ const (
 	unfinishedSuffix = ".new"
 )
 
-// Open adds the segments on disk. newest returns the newest needed record before a main revision, and false if there is none. Records after the
-// newest needed one were left by a crash. Open ignores them, and the owner appends them again. If a needed record is missing, the error names its
-// file.
+// Open adds the segments on disk. The callback newest returns the revision of the newest needed record below a main
+// revision, or false if there is none. Records after the newest needed one were left by a crash. Open ignores them, and
+// the owner appends them again. If a needed record is missing, the error names its file.
 func (l *Log) Open(newest func(before int64) (Revision, bool, error)) error {
 	names, err := l.o.FS.List(l.o.Dir)
 	if err != nil {
@@ -206,8 +206,8 @@ const scanBytes = 1 << 20
 // scans has buffers of scanBytes. A copy of the log is verified with one scan of each segment.
 var scans = sync.Pool{New: func() any { return new(make([]byte, 0, scanBytes)) }}
 
-// scan reads records up to the offset size, or to the first invalid record, and builds the index. ended is the defect of that record, or
-// nil. rest, if set, is called before each read.
+// scan reads records up to the offset size, or to the first invalid record, and builds the index. The result ended is
+// the defect of that record, or nil. The callback rest, if set, is called before each read.
 func (p *part) scan(size int64, rest func()) (ended, err error) {
 	p.entries, p.end = nil, headerBytes
 	kept := scans.Get().(*[]byte)
@@ -248,7 +248,8 @@ func (p *part) scan(size int64, rest func()) (ended, err error) {
 	return nil, nil
 }
 
-// seal writes the index of a segment in the place of the present one. If a crash has left none, it is written behind everything in the file.
+// seal writes the index of a segment over the existing one. If a crash has left the segment without an index, seal
+// appends one at the end of the file.
 func (p *part) seal() error {
 	f, err := p.fs.OpenReadWrite(p.path, vfs.WriteCategoryUnspecified)
 	if err != nil {

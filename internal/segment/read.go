@@ -73,8 +73,8 @@ func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok bool) {
 	return one, err == nil
 }
 
-// Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more may be found or
-// not. Errors: ErrNotFound, a DamageError.
+// Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more
+// may or may not be found. Errors: ErrNotFound, a DamageError.
 func (r *Reader) Read(rev Revision) (Record, error) {
 	if n := len(r.tail); n > 0 && rev.Main >= r.tail[0].Revision.Main {
 		if i := sort.Search(n, func(i int) bool { return r.tail[i].Revision.Compare(rev) >= 0 }); i < n && r.tail[i].Revision == rev {
@@ -136,7 +136,8 @@ func (p *part) absent(block []byte) error {
 
 var errSum = errors.New("a record's checksum is wrong")
 
-// load returns the bytes of a part from begin to end. It reads ahead while the calls ask for neighbours.
+// load returns the bytes of a part from begin to end. It reads ahead as long as successive calls ask for
+// nearby blocks in ascending order.
 func (r *Reader) load(p *part, begin, end int64) ([]byte, error) {
 	if r.part != nil && r.part.file == p.file && begin >= r.begin && end <= r.begin+int64(len(r.buf)) {
 		return r.buf[begin-r.begin : end-r.begin], nil

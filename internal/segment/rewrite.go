@@ -19,12 +19,13 @@ type window struct {
 	gain         int64 // the bytes that it saves
 }
 
-// patience is how many bytes of garbage a Rewrite removes for each byte that it writes again, as long as garbage takes less space than the
-// records. Most segments lose more records while they wait, so they cost less later.
+// patience is how many bytes of garbage a Rewrite must remove for each byte that it copies, as long as garbage takes no
+// more space than the needed records. Most segments gain more garbage over time, so they are cheaper to rewrite later.
 const patience = 4
 
-// sparsest returns the window of segments that saves most if it is replaced. A replacement saves more than it writes, and writes at most
-// room bytes. If there is none that is worth it, ok is false, and garbage takes at most as much space as the records.
+// sparsest returns the window of segments whose replacement gains most. A replacement must save more than it writes,
+// and write at most room bytes. ok is false if no window qualifies. If there is more garbage than needed data, sparsest
+// halves the price, from patience down to 1, until it finds a window.
 func sparsest(parts []part, full, room int64) (best window, ok bool) {
 	var live, garbage int64
 	for i := range parts {
@@ -67,9 +68,9 @@ func sparsestFor(parts []part, full, room, price int64) (best window, ok bool) {
 // needed returns the bytes of the records that are still needed.
 func (p *part) needed() int64 { return min(max(p.live.Load(), 0), p.end-headerBytes) }
 
-// Rewrite replaces the neighbouring segments with the most garbage by one without garbage. It returns false if no replacement is worth it.
-// needed calls fn with the revision of each record with from ≤ main < to that is still needed, in their order. rest, if set, is called
-// regularly, and may wait.
+// Rewrite replaces the neighbouring segments with the most garbage by one without garbage. It returns false if no
+// replacement is worth it. The callback needed must call fn with the revision of each record with from ≤ main < to that
+// is still needed, in ascending order. The callback rest, if set, is called regularly, and may block.
 func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error, rest func()) (bool, error) {
 	if !l.counted.Load() {
 		return false, nil
@@ -179,7 +180,8 @@ func (l *Log) Adopt(from int64, fill func(add func(*Record) error) (to int64, er
 	return l.replace(nil, from, fill, func() int64 { return 0 })
 }
 
-// adopting records whether an Adopt is running. Meanwhile records may be dropped that are in no segment yet.
+// adopting records whether an Adopt is running. While it runs, Drop may be called for records that are not
+// in a segment yet.
 func (l *Log) adopting(runs bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -197,8 +199,8 @@ func notReplaced(err error) error {
 	return fmt.Errorf("%w: %w", ErrNotReplaced, err)
 }
 
-// replace writes a segment and puts it in the place of others. fill adds the records, and returns where the segment ends. dropped returns how
-// many bytes have become garbage since fill began.
+// replace writes a segment that replaces the parts in old. fill adds the records, and returns the exclusive upper bound
+// of their main revisions. The callback dropped returns how many bytes have become garbage since fill began.
 func (l *Log) replace(old []part, from int64, fill func(add func(*Record) error) (to int64, err error), dropped func() int64) error {
 	l.writing.Lock()
 	l.writing.number++

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// writeBytes is how many bytes a write has, unless a value is larger.
+	// writeBytes is the size of the write buffer. A value that does not fit is written directly.
 	writeBytes = 256 << 10
 	// startBytes is the number of bytes after which writeback is started. A sync of many bytes at once
 	// would delay the syncs of the raft log.
@@ -42,7 +42,7 @@ func (w *writer) room(r *Record) bool {
 	return r.Revision.Main-w.from <= Span && w.at+recordBytes+int64(len(r.Value)) <= maxOffset-int64(entryBytes*len(w.entries))
 }
 
-// add writes a record behind the others.
+// add appends a record to the segment.
 func (w *writer) add(r *Record) error {
 	switch {
 	case len(r.Value) > maxValue || r.Revision.Sub < 0 || r.Revision.Sub > math.MaxUint32 || !w.room(r):

@@ -8,6 +8,6 @@
 // compactions and an orderly stop have room.
 //
 // Between two calls of Look the Watch counts the admitted bytes, so that no burst can fill the
-// disk. The package has no clock and no goroutine. The owner calls Look and KeepReserve
-// regularly, on one goroutine. Any goroutine may call Admit, Low and Trouble.
+// disk. The package has no clock and no goroutine. The owner calls Look and KeepReserve regularly,
+// on one goroutine. Any goroutine may call Admit, AdmitFiles, Low and Trouble.
 package space

@@ -10,8 +10,8 @@ type Plan struct {
 	// Segment is the size of a segment of the raft log.
 	Segment int64
 	// Low is the free space below which writes are refused. It is enough for the memtables, a
-	// segment, and the output of a compaction: its inputs exist until it ends. The compaction
-	// of a small store may include all of it.
+	// segment, and the output of a compaction: its inputs exist until it ends. In a small store,
+	// one compaction may rewrite the whole store.
 	Low int64
 	// Fine is the free space above which writes are accepted again.
 	Fine int64

@@ -20,7 +20,7 @@ type Options struct {
 	Logger    *zap.Logger // may be nil
 }
 
-// amplification is how often an admitted byte may be written: to the log, to a table, and once
+// amplification is how many times an admitted byte may be written: to the log, to a table, and once
 // more by a compaction.
 const amplification = 3
 
@@ -70,8 +70,9 @@ func (w *Watch) Admit(bytes int64) bool {
 	return false
 }
 
-// AdmitFiles reports whether files of this size may be written beside the store. They count
-// until the next Look. If it returns false, ordinary writes are still accepted.
+// AdmitFiles reports whether files of this size may be written beside the store. If so, the size
+// counts as used until the next Look. If AdmitFiles returns false, ordinary writes are still
+// accepted.
 func (w *Watch) AdmitFiles(bytes int64) bool {
 	for {
 		left := w.allowance.Load()
@@ -162,9 +163,9 @@ func Usage(disk vfs.FS, path string) (vfs.DiskUsage, error) {
 	}
 }
 
-// decide sets whether writes are accepted. They are refused once a directory has less than Low
-// free, and until all directories have at least Fine. Directories that could not be measured
-// count as fine.
+// decide sets whether writes are accepted. They are refused once a directory has less than Plan.Low
+// bytes free, and accepted again once all directories have at least Plan.Fine. Directories that
+// could not be measured are ignored.
 func (w *Watch) decide(rooms []room) {
 	low := w.low.Load()
 	burst := low && !w.told

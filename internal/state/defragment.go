@@ -22,8 +22,8 @@ type defragmenter struct {
 }
 
 // Defragment rewrites the files of the store, which frees the space of deleted records. Then it
-// calls done on another goroutine. Reads and writes go on meanwhile. Calls during a run share
-// the next one. If the state is closed, done is called immediately.
+// calls done on another goroutine. Reads and writes go on meanwhile. All calls made during a run
+// are served together by the next run. If the state is closed, done is called immediately.
 func (s *State) Defragment(done func(error)) {
 	d := &s.defragmenter
 	d.mu.Lock()

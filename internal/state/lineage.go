@@ -26,8 +26,8 @@ type past struct {
 	read  int // the number of records read so far
 }
 
-// descends returns ErrForked if the keys of next cannot result from those of old by further
-// changes. Its cost does not depend on the number of keys.
+// descends returns ErrForked if no sequence of further changes could turn the keys of the state old
+// into those of the state next. Its cost does not depend on the number of keys.
 //
 // A revision always has the same content, so a record that both states have must be equal. A
 // record may be missing in a state only if a compaction has deleted it.
@@ -55,9 +55,9 @@ func descends(next, old *past) error {
 	})
 }
 
-// newest calls fits for up to comparedRecords records that are not newer than revision last. It
-// returns ErrForked if one does not fit. Because most records may be compacted, it searches
-// ranges of revisions backwards from last, and doubles their length each time.
+// newest passes up to comparedRecords records at or below revision last to the callback fits, and
+// returns ErrForked if it reports false for any of them. Because most records may be compacted, it
+// searches ranges of revisions backwards from last, and doubles their length each time.
 func (p *past) newest(last int64, fits func(*store.Records, []byte) (bool, error)) error {
 	left := comparedRecords
 	for end, length := last+1, int64(1); left > 0 && end > 0; length *= 2 {

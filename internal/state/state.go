@@ -163,8 +163,8 @@ func (s *State) Drop(m *raftpb.SnapshotMetadata) {
 	}
 }
 
-// Install implements replica.State. Readers of the old state end, or get store.ErrReplaced and
-// retry.
+// Install implements replica.State. Reads of the old state either complete, or get
+// store.ErrReplaced and retry.
 func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 	next, err := s.Data.Take(m.GetIndex(), m.GetTerm())
 	if err != nil {

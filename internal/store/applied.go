@@ -28,8 +28,8 @@ const (
 
 // The versions of the store.
 const (
-	formatVersion = 3 // records lie in segments
-	formatEngine  = 2 // records lie in the engine
+	formatVersion = 3 // records are stored in segments
+	formatEngine  = 2 // records are stored in the engine
 )
 
 func (a Applied) append(b []byte) ([]byte, error) {

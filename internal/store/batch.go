@@ -134,7 +134,7 @@ func (b *Batch) applyNow() error {
 	return err
 }
 
-// Discard releases the batch. Without a Commit before it, the changes are dropped.
+// Discard releases the batch. Uncommitted changes are dropped.
 func (b *Batch) Discard() {
 	if b.batch != nil {
 		_ = b.batch.Close()

@@ -12,9 +12,10 @@ import (
 // defragmentPart is about how many bytes of tables Defragment rewrites at a time.
 const defragmentPart = 64 << 20
 
-// Defragment rewrites the tables of the store, so that deleted records give their space back. It works in parts: between two of them the
-// engine runs its own compactions, without which it would stall writes. room, if set, is called before each part with the bytes that the
-// part may take until its old tables are deleted; an error of room ends the defragmentation.
+// Defragment rewrites the tables of the store, so that deleted records give their space back. It works in parts, so
+// that the engine can run its own compactions in between; without them, the engine would stall writes. The callback
+// room, if set, is called before each part with the extra bytes that the part may need until its old tables are
+// deleted. If room returns an error, the defragmentation ends.
 func (s *Store) Defragment(ctx context.Context, room func(bytes int64) error) error {
 	return s.defragment(ctx, defragmentPart, room)
 }
@@ -66,8 +67,8 @@ type part struct {
 	bytes int64
 }
 
-// partsOf cuts the keys at borders of tables of the largest level, so that each part has about size bytes. The last part ends behind all
-// keys.
+// partsOf splits the key space at table boundaries of the largest level, so that each part has about size bytes. The
+// last part ends after all keys.
 func partsOf(levels [][]pebble.SSTableInfo, size int64) []part {
 	var parts []part
 	var largest []pebble.SSTableInfo

@@ -10,12 +10,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// The engine's manifest is a log of changes to the list of tables. The engine reads it up to the first damaged record, and deletes all
-// tables that are not in the list then. That is right if a crash has cut the last record short. After any other damage it would delete
-// tables that are needed.
+// The engine's manifest is a log of changes to the list of tables. The engine reads it up to the first damaged record,
+// and deletes all tables that are not in the resulting list. That is correct if a crash has cut the last record short.
+// After any other damage it would delete tables that are needed.
 //
-// A chunk of the manifest is a checksum (4 bytes), a length (2) and a type (1), little-endian, and the content. None crosses the border
-// of a block.
+// A chunk of the manifest is a checksum (4 bytes), a length (2) and a type (1), little-endian, and the content. No
+// chunk crosses a block boundary.
 const (
 	manifestBlock  = 32 << 10
 	manifestHeader = 7

@@ -55,7 +55,7 @@ type Options struct {
 	// so BeforeRetry should wait for some milliseconds. It is called under the engine's lock and must not call the store.
 	BeforeRetry func()
 
-	// ReadOnly opens an existing store that is not written, such as a checkpoint.
+	// ReadOnly opens an existing store, such as a checkpoint, for reading only.
 	ReadOnly bool
 
 	// MustExist makes Open fail if there is no store.
@@ -70,8 +70,8 @@ const (
 	defaultMemTableBytes = 16 << 20
 	defaultCacheBytes    = 32 << 20
 
-	// memTableStop is how many full memtables may add up before the engine stalls writes: one that is written, one that is flushed, and two
-	// more for a slow disk.
+	// memTableStop is how many full memtables may add up before the engine stalls writes: one being written, one being
+	// flushed, and two more for a slow disk.
 	memTableStop = 4
 
 	// l0Stop is the number of overlapping tables in level 0 at which the engine stalls writes. Tables of entries do not overlap; only those of
@@ -174,8 +174,8 @@ func (s *Store) backgroundError(err error) {
 	}
 }
 
-// corrupted marks the store as dead after a read has found damage. The engine calls it within the read, at times with its locks held: it
-// must not block.
+// corrupted marks the store as dead after a read has found damage. The engine calls it within the read, sometimes with
+// its locks held, so corrupted must not block.
 func (s *Store) corrupted(info pebble.DataCorruptionInfo) {
 	s.damage(fmt.Errorf("%s is damaged: %w", info.Path, info.Details))
 }
@@ -201,8 +201,8 @@ func (s *Store) compactionEnded(info pebble.CompactionInfo) {
 	}
 }
 
-// fatal marks the store as dead, and blocks the goroutine of the engine that failed to write. It must not return, because the engine would
-// then exit the process, or repeat a failed flush a hundred thousand times a second.
+// fatal marks the store as dead, and blocks the goroutine of the engine that failed to write. If fatal returned, the
+// engine would exit the process, or repeat a failed flush a hundred thousand times a second.
 func (s *Store) fatal(err error) {
 	if !s.stuck.Swap(true) {
 		close(s.failed)

@@ -27,7 +27,7 @@ type reader struct {
 	inEngine atomic.Bool // there may be records in the engine
 }
 
-// Record reads one record into buf, which may be nil, and returns the value there or, if buf is too small, in a new slice.
+// Record reads one record and returns its value in buf, or in a new slice if buf is nil or too small.
 func (r *reader) Record(rev Revision, buf []byte) (value []byte, tombstone bool, err error) {
 	if err := r.enter(); err != nil {
 		return nil, false, err
@@ -233,8 +233,8 @@ func (r *reader) Records(from, to Revision) *Records {
 	defer r.leave() // by then the cursor holds its own reference to the engine, or has failed
 	old, err := r.oldRecords()
 	for {
-		// Entries and segments are opened one after the other. If a segment was replaced in between, a record of the entries may be gone, so both are
-		// opened again.
+		// The cursor over the entries and the segment reader are not opened atomically. If a segment was replaced in
+		// between, the record of an entry may be gone, so both are opened again.
 		before := r.records.NewReader()
 		c := r.Entries(from, to)
 		c.values = r.records.NewReader()
@@ -325,7 +325,7 @@ func (r *reader) LastRecord() (rev Revision, ok bool, err error) {
 	return r.lastEntry([]byte{entryPrefix + 1})
 }
 
-// lastEntry returns the newest revision with an entry that sorts below the key before.
+// lastEntry returns the newest revision with an entry that sorts below the given key.
 func (r *reader) lastEntry(before []byte) (rev Revision, ok bool, err error) {
 	c := r.cursor([]byte{entryPrefix}, before, false)
 	if c.err == nil && c.iter.Last() {

@@ -38,7 +38,8 @@ func (f recordsFirst) OpenDir(name string) (vfs.File, error) {
 	return directory{dir, f.store}, nil
 }
 
-// directory is a directory that the engine syncs. A failed sync marks the store as dead, because the engine would panic.
+// directory is a directory that the engine syncs. A failed sync marks the store as dead and never returns: if it
+// returned the error, the engine would panic.
 type directory struct {
 	vfs.File
 	store *Store
@@ -124,8 +125,8 @@ func (s *Store) drop(records []segment.Dropped) {
 	}
 }
 
-// Reclaim makes the store give back the space of deleted records, in the background. A compaction deletes them in many batches: call it after
-// the last one, so that each segment is replaced once.
+// Reclaim makes the store give back the space of deleted records, in the background. A compaction of the key history
+// deletes records in many batches. Call Reclaim after the last batch, so that each segment is replaced once.
 func (s *Store) Reclaim() {
 	if s.tidying.due.Swap(false) {
 		s.tidying.wake()
@@ -149,7 +150,7 @@ func (s *Store) Counted() {
 // neededRecords calls fn for each record with from ≤ main < to that is still needed. A record is needed until its deletion is durable,
 // because a crash may undo the deletion.
 func (s *Store) neededRecords(from, to int64, fn func(Revision) error) error {
-	s.committing.Lock() // a running commit may have added records to the segments, and their entries not yet to the engine
+	s.committing.Lock() // a running commit may have records in the segments but no entries in the engine yet
 	c := s.Entries(Revision{Main: from}, Revision{Main: to})
 	s.committing.Unlock()
 	if err := s.Flush(); err != nil {
@@ -298,12 +299,12 @@ func (t *tidier) stopping() bool {
 	select {
 	case <-t.ended:
 		return true
-	default: // also if there is no goroutine
+	default: // also taken if the goroutine was never started
 		return false
 	}
 }
 
-// start begins the goroutine. It ends with stop, or with the store.
+// start starts the goroutine, which runs until stop is called or the store dies.
 func (t *tidier) start(s *Store) {
 	t.work, t.ended = make(chan struct{}, 1), make(chan struct{})
 	t.running.Go(func() {

@@ -20,8 +20,8 @@ var ErrDead = errors.New("store: the engine has failed")
 // ErrNewerFormat is returned (wrapped) by Open for a store that a later version of this program has written.
 var ErrNewerFormat = errors.New("store: written by a later version")
 
-// Store is an open store. Reads, batches, flushes and checkpoints may run on any goroutine. But one goroutine alone applies entries,
-// because Applied is that of the last batch.
+// Store is an open store. Reads, batches, flushes and checkpoints may run on any goroutine. But only one goroutine may
+// apply entries, because each batch overwrites Applied.
 type Store struct {
 	reader
 	opts    Options
@@ -193,8 +193,8 @@ func (s *Store) sample() {
 	s.tight.Store(room < 2*int64(s.opts.MemTableBytes) || m.Levels[0].Sublevels >= l0Stop-1)
 }
 
-// MayStall reports whether a Commit of up to a quarter of a memtable may block. Then it should run on a goroutine for which no others
-// wait. MayStall is cheap enough for every batch.
+// MayStall reports whether a Commit of up to a quarter of a memtable may block. If so, the Commit should run on a
+// goroutine that no other goroutine waits for. MayStall is cheap enough for every batch.
 func (s *Store) MayStall() bool {
 	if s.tight.Load() && s.unsampled.Load() >= int64(s.opts.MemTableBytes/16) && s.alive() == nil {
 		s.sample() // a flush has ended since
@@ -202,9 +202,9 @@ func (s *Store) MayStall() bool {
 	return s.stalled.Load() || s.tight.Load() || s.records.Pending() > int64(memTableStop/2*s.opts.MemTableBytes)
 }
 
-// StartFlush starts to make all committed batches durable, and returns before that has ended.
-// Then Options.OnFlush is called. Without a commit since the last flush it does nothing. If
-// MayStall is true, it may block like Commit.
+// StartFlush starts a flush of all committed batches, and does not wait for it. Options.OnFlush is
+// called when the flush ends. StartFlush does nothing if there was no commit since the last flush.
+// If MayStall is true, it may block like Commit.
 func (s *Store) StartFlush() error {
 	if err := s.alive(); err != nil || !s.dirty.Load() {
 		return err
@@ -227,7 +227,7 @@ func (s *Store) startFlush() (done <-chan struct{}, err error) {
 	return flushed, nil
 }
 
-// Flush makes durable all that was committed before, and returns when it is.
+// Flush blocks until all batches committed so far are durable.
 func (s *Store) Flush() error {
 	done, err := s.startFlush()
 	if err != nil {
@@ -247,8 +247,9 @@ func (s *Store) Dir() string { return s.opts.Dir }
 // Flushes returns how many flushes have ended. If the number has changed, the result of DurableApplied may have changed too.
 func (s *Store) Flushes() uint64 { return s.flushes.Load() }
 
-// Checkpoint creates a store in dir, which must not exist, with all batches committed so far. It uses hard links if the file system
-// supports them. The store is durable when it returns. To find its last entry, open it with ReadOnly and call Applied.
+// Checkpoint creates a store in dir, which must not exist, with all batches committed so far. It uses hard links if the
+// file system supports them. The new store is durable when Checkpoint returns. To find its last entry, open it with
+// ReadOnly and call Applied.
 func (s *Store) Checkpoint(dir string) error {
 	if err := s.enter(); err != nil {
 		return err
@@ -270,8 +271,8 @@ func (s *Store) Checkpoint(dir string) error {
 	})
 }
 
-// Compact rewrites the whole store so that deleted records give their space back. The simulator and tests call it, where automatic
-// compactions are off.
+// Compact rewrites the whole store so that deleted records give their space back. It is for the simulator and for tests
+// that disable automatic compactions.
 func (s *Store) Compact() error {
 	if err := s.enter(); err != nil {
 		return err
@@ -309,8 +310,8 @@ func (s *Store) Work() (w Work) {
 	return w
 }
 
-// Close flushes and closes the store. All cursors must be closed before. If the engine has failed to write, Close closes nothing, because
-// the engine may hold its locks for ever.
+// Close flushes and closes the store. All cursors must be closed first. If the engine has failed to write, Close closes
+// nothing, because the engine may hold its locks for ever.
 func (s *Store) Close() error {
 	if err := s.alive(); err != nil {
 		if s.damaged.CompareAndSwap(true, false) {
@@ -334,7 +335,8 @@ func (s *Store) Close() error {
 	return errors.Join(err, failed)
 }
 
-// errStuck is returned by abandon if the engine never returns.
+// errStuck is returned by abandon if the engine has failed to write, so that closing it might block
+// for ever.
 var errStuck = fmt.Errorf("%w to write, and cannot be closed", ErrDead)
 
 // abandon closes a dead store, without a flush. It waits for running calls and open cursors, unless the engine fails to write.
@@ -369,8 +371,8 @@ func (s *Store) enter() error {
 	return nil
 }
 
-// await makes a call of the engine that may have to write, or to wait for a flush. If that fails, the call never returns, and await returns
-// the store's fatal error.
+// await runs call, an engine operation that may write or wait for a flush, on a goroutine of its own. If the write or
+// the flush fails, call never returns. So await stops waiting when the store dies, and returns the store's fatal error.
 func (s *Store) await(call func()) error {
 	returned := make(chan error, 1)
 	go func() {
