@@ -17,8 +17,8 @@ import (
 // tableSuffix ends the names of the engine's tables.
 const tableSuffix = ".sst"
 
-// Verify reads every table and segment in dir, which must not change meanwhile, and checks the checksums of all blocks. The error names
-// the damaged file. rest, if set, is called before each read, and may sleep to leave time for requests.
+// Verify reads every table and segment in dir, and checks the checksums of all blocks. dir must not change meanwhile.
+// The error names the damaged file. rest, if set, is called before each read, and may sleep to leave time for requests.
 func Verify(fs vfs.FS, dir string, rest func()) error {
 	names, err := fs.List(dir)
 	if err != nil {
@@ -86,10 +86,11 @@ func (t *restingTable) NewReadHandle(objstorage.ReadBeforeSize) objstorage.ReadH
 	return &h
 }
 
-// optionsPrefix begins the names of the files in which the engine notes its options.
+// optionsPrefix is the prefix of the files in which the engine records its options.
 const optionsPrefix = "OPTIONS-"
 
-// checkOptions returns an error that names the engine's options file if that cannot be parsed: the engine's own error does not.
+// checkOptions returns an error if an options file of the engine cannot be parsed. Unlike the engine's own error, it
+// names the file.
 func (s *Store) checkOptions() error {
 	names, err := s.opts.FS.List(s.opts.Dir)
 	if err != nil {

@@ -7,6 +7,6 @@
 //
 //   - parent.go reads the metadata and decides on sampling.
 //   - tracer.go turns calls into spans and collects them. It never delays a call: if the
-//     collector is slow or away, spans are dropped, and the log has their number.
+//     collector is slow or unreachable, spans are dropped, and their number is logged.
 //   - export.go sends a batch.
 package tracing

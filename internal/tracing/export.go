@@ -99,7 +99,7 @@ func grpcStatus(res *http.Response) error {
 	return status.Error(codes.Code(code), text) // nil for OK
 }
 
-// isTemporary reports whether OTLP allows to send the same spans again after an error.
+// isTemporary reports whether OTLP allows the same spans to be sent again after err.
 func isTemporary(err error) bool {
 	s, answered := status.FromError(err)
 	return !answered || slices.Contains([]codes.Code{codes.Canceled, codes.DeadlineExceeded, codes.Aborted, codes.OutOfRange, codes.Unavailable, codes.DataLoss}, s.Code())

@@ -114,7 +114,8 @@ func text(key, value string) *commonpb.KeyValue {
 	return &commonpb.KeyValue{Key: key, Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: strings.ToValidUTF8(value, "?")}}}
 }
 
-// Run sends the spans to the collector until stop is closed, and then those that are left.
+// Run sends the spans to the collector until stop is closed. It then sends the remaining spans, for
+// at most lastTimeout.
 func (t *Tracer) Run(stop <-chan struct{}) {
 	defer t.exporter.close()
 	ctx, release := untilAfter(stop, t.grace)

@@ -10,7 +10,8 @@ import (
 	"syscall"
 )
 
-// Lock locks the database of a member of upstream's etcd, which holds this lock while it runs.
+// Lock locks the database of a member of upstream's etcd. It fails while that member runs, because
+// the member holds the same lock.
 func Lock(path string) (io.Closer, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -22,21 +22,21 @@ import (
 type Log struct {
 	// ClusterID and MemberID identify the member that the log belongs to.
 	ClusterID, MemberID uint64
-	// Entries are those after the index that was given to ReadLog, and Term is the term of the entry
-	// before them; 0 if the log has neither that entry nor a snapshot of it.
+	// Entries are the entries after the index that was passed to ReadLog. Term is the term of the
+	// entry at that index, or 0 if the log has neither that entry nor a snapshot at it.
 	Entries []*raftpb.Entry
 	Term    uint64
 	// HardState is the newest one.
 	HardState *raftpb.HardState
-	// Snapshot is the index of the newest snapshot: a database of the member has all entries up to
-	// there.
+	// Snapshot is the index of the newest snapshot at or below the commit index. The member's
+	// database includes all entries up to that index.
 	Snapshot uint64
 }
 
 // segment matches the names of the files of a log.
 var segment = regexp.MustCompile(`^[0-9a-f]{16}-[0-9a-f]{16}\.wal$`)
 
-// HasLog reports whether a directory, which may be absent, has a log.
+// HasLog reports whether dir contains a log. A missing directory is not an error.
 func HasLog(fs vfs.FS, dir string) (bool, error) {
 	names, err := segments(fs, dir)
 	return len(names) > 0, err
@@ -52,8 +52,8 @@ func segments(fs vfs.FS, dir string) ([]string, error) {
 	return names, err
 }
 
-// ReadLog reads the log in a directory, with the entries after an index. A torn end, which a
-// crash may leave, is passed over. Other damage is an error that names the file.
+// ReadLog reads the log in dir, and keeps the entries with an index greater than after. A torn
+// tail, which a crash may leave, is ignored. Other damage is an error that names the file.
 func ReadLog(fs vfs.FS, dir string, after uint64) (*Log, error) {
 	names, err := segments(fs, dir)
 	if err != nil {
@@ -125,8 +125,8 @@ func (r *reader) file(fs vfs.FS, path string, last bool) error {
 // padding bytes after the record.
 const frameBytes = 8
 
-// record reads the record at an offset. left is the number of bytes up to the end of the file. It returns the size of the
-// record, or io.EOF after the last one.
+// record reads the record at the offset at, and returns its size, or io.EOF after the last record. left is the number
+// of bytes from that offset to the end of the file.
 func (r *reader) record(in io.Reader, at, left int64) (int64, error) {
 	var frame [frameBytes]byte
 	if left < frameBytes {
@@ -160,8 +160,7 @@ func (r *reader) record(in io.Reader, at, left int64) (int64, error) {
 	return frameBytes + size, nil
 }
 
-// torn reports whether the part of a record in some sector of the disk is all zeros. b begins at
-// the offset at of its file.
+// torn reports whether the record b is all zeros within any one disk sector. at is the offset of b in its file.
 func torn(b []byte, at int64) bool {
 	const sector = 512
 	for n := int(sector - at%sector); len(b) > 0; n = sector {
@@ -241,7 +240,7 @@ func (r *reader) use(kind uint64, data []byte) error {
 	return fmt.Errorf("it has the unknown type %d", kind)
 }
 
-// entry adds an entry. It replaces those from its index on.
+// entry adds an entry, and discards the existing entries at its index and above.
 func (r *reader) entry(e *raftpb.Entry) error {
 	index := e.GetIndex()
 	if index <= r.after {

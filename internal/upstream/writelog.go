@@ -14,9 +14,9 @@ import (
 	"etcd.alt/internal/member"
 )
 
-// WriteLog writes a log in upstream's format into an empty directory. The log begins after the
-// snapshot at, and has the entries of l and its HardState. If at has no ConfState, the log has none
-// either.
+// WriteLog writes a log in upstream's format into an empty directory. The log has the entries and
+// the HardState of l. The parameter at describes the snapshot after which the log begins; its
+// ConfState is written only if it is set.
 func WriteLog(fs vfs.FS, dir string, l *Log, at *raftpb.SnapshotMetadata) error {
 	w := writer{}
 	w.record(sumRecord, nil)
@@ -45,8 +45,8 @@ func WriteLog(fs vfs.FS, dir string, l *Log, at *raftpb.SnapshotMetadata) error 
 	return writeFile(fs, fs.PathJoin(dir, first), w.b)
 }
 
-// WriteSnapshot makes the file of a snapshot in the directory of upstream's snapshots. It has the
-// members; the keys are in the database.
+// WriteSnapshot writes a snapshot file in upstream's format into dir. The file holds the members;
+// the keys are in the database.
 func WriteSnapshot(fs vfs.FS, dir string, members *member.View, at *raftpb.SnapshotMetadata) error {
 	tree, err := Members(members)
 	if err != nil {

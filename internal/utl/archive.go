@@ -14,8 +14,8 @@ import (
 	"etcd.alt/internal/archive"
 )
 
-// fromArchive writes a snapshot file of the archived state at --revision or --time. The file is in a temporary directory
-// beside the data directory. The caller deletes the temporary directory.
+// fromArchive writes a snapshot file of the archived state at --revision or --time. The file is in a temporary
+// directory beside the data directory. The caller deletes that temporary directory.
 func (t *tool) fromArchive(r *restore) (path string, err error) {
 	moment, err := r.moment()
 	if err != nil {
@@ -100,8 +100,8 @@ func memberArchive(dir string) (string, error) {
 	return "", fmt.Errorf("--archive %s has %d archives: name one of them%s", dir, len(members), &list)
 }
 
-// archivedSince returns the time of the oldest state in the archive of a member, from the names of its files. It returns
-// the zero time if there is none.
+// archivedSince returns the time of the oldest base snapshot in the archive of a member, or the zero time if there is
+// none. It reads only the file names.
 func archivedSince(dir string) (oldest time.Time) {
 	entries, _ := os.ReadDir(dir) // a restore of this archive reports the error
 	for _, e := range entries {

@@ -62,8 +62,8 @@ func Main(args []string, stdout, stderr io.Writer) int {
 	return status
 }
 
-// refuseUnknown returns an error if args names an unknown subcommand of a group. Cobra would print the help of the group
-// and report success.
+// refuseUnknown returns an error if args names an unknown subcommand of a group. Without this check, Cobra would print
+// the help of the group and report success.
 func refuseUnknown(root *cobra.Command, args []string) error {
 	group, rest, err := root.Find(args)
 	if err != nil || !group.HasSubCommands() || group.ParseFlags(rest) != nil {
@@ -108,7 +108,7 @@ func (t *tool) root() *cobra.Command {
 	return root
 }
 
-// file returns the only argument of a command about a file.
+// file returns the path argument of a command. It fails unless there is exactly one argument.
 func file(cmd *cobra.Command, args []string) (string, error) {
 	if len(args) != 1 {
 		return "", &failure{exitArguments, fmt.Errorf("%s requires exactly one argument, the path of a snapshot", cmd.CommandPath())}

@@ -127,8 +127,8 @@ func (t *tool) restore(path string, r *restore) (err error) {
 	return nil
 }
 
-// make creates the data directory. If another process has put data there since check, it fails
-// and keeps that data.
+// make creates the data directory. If another process has put data there since r.check ran, make
+// fails and leaves that data in place.
 func (r *restore) make(file *backup.File) error {
 	_, self, err := r.cluster.Members(context.Background())
 	if err != nil {

@@ -68,8 +68,8 @@ func (t *tool) printStatus(path string) error {
 	return verify(f)
 }
 
-// verify fails if a snapshot does not match the SHA-256 at its end. Commands call it after their output, which helps to
-// judge a damaged file. A copy from a data directory has no SHA-256, and passes.
+// verify fails if a snapshot does not match the SHA-256 at its end. Commands call it after printing their output,
+// because the output helps to assess a damaged file. A copy from a data directory has no SHA-256, and passes.
 func verify(f *backup.File) error {
 	if err := f.Verify(); err != nil && !errors.Is(err, backup.ErrNoHash) {
 		return &failure{exitError, err}
