@@ -25,8 +25,8 @@
 //     overwritten.
 //   - An error of a sync, or of the write of a batch, makes every later call fail. The contents
 //     of the disk are then unknown. A second sync that succeeds proves nothing, because the
-//     page cache may have dropped the data. For the same reason Open writes bytes again, and
-//     syncs them, if no successful sync of them is known.
+//     page cache may have dropped the data. For the same reason Open rewrites and syncs all
+//     bytes that are not known to be durable.
 //
 // # Callers
 //

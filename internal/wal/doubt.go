@@ -7,18 +7,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// doubt is the end of a segment for which no successful sync is known: the bytes above the
-// highest `synced` of its batches, as they were read and checked. They may be in the page cache
-// only. If a sync has failed, in this process or in an earlier one, the kernel counts them as
-// written, and the next sync succeeds without writing them. Only bytes that are written again
-// are on disk after a sync.
+// doubt is the end of a segment for which no successful sync is known: the bytes above the highest `synced`
+// of its batches, as they were read and checked. They may be in the page cache only. If a sync has failed, in
+// this process or in an earlier one, the kernel counts them as written, and the next sync succeeds without
+// writing them. So they must be written again before a sync can make them durable.
 type doubt struct {
 	from  int64 // offset of bytes in the file
 	bytes []byte
 }
 
-// begin adds the header of the segment. Batches that were written without syncs also claim that
-// the header is durable. So it is in doubt until a batch claims more.
+// begin adds the header of the segment. Even a batch written with NoSync claims that the header is
+// durable. So the header stays in doubt until a batch claims a durable offset beyond it.
 func (d *doubt) begin(header []byte) { d.bytes = bytes.Clone(header) }
 
 // add adds a complete batch: its header, the durable offset in that header, and its payload

@@ -15,7 +15,7 @@ var ErrNoLog = errors.New("directory holds no log")
 // Options.KeepFree.
 var ErrLittleSpace = errors.New("wal: too little space to prepare a segment")
 
-// ErrClosed is returned by every call after Close.
+// ErrClosed is returned by Append, Sync, Release and Reset after Close.
 var ErrClosed = errors.New("wal: log is closed")
 
 // CorruptError means that a log is damaged: bytes that were durable have changed, or a segment

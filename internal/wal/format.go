@@ -22,8 +22,8 @@ const (
 	align = 8
 
 	// MaxBatchBytes bounds the payload of a batch. Raft's limits, MaxInflightBytes and
-	// MaxUncommittedEntriesSize, are far below. Recovery needs the bound: it must not allocate
-	// memory for a length that may be damaged.
+	// MaxUncommittedEntriesSize, are far lower. Recovery needs the bound, so that a damaged length
+	// cannot cause a huge allocation.
 	MaxBatchBytes = 256 << 20
 )
 

@@ -18,8 +18,8 @@ type Options struct {
 	// a segment of its own.
 	SegmentBytes int64
 
-	// KeepFree is how many bytes of the file system Prepare leaves free, so that a segment made
-	// ahead does not fill a disk. 0 disables the check.
+	// KeepFree is how many bytes of the file system Prepare leaves free, so that a preallocated
+	// segment does not fill the disk. 0 disables the check.
 	KeepFree int64
 
 	// LittleSpace, if set, reports whether the disk is nearly full. Release then keeps no file for Prepare.
@@ -28,8 +28,8 @@ type Options struct {
 	// ClusterID and MemberID are written into every segment and checked by Open.
 	ClusterID, MemberID uint64
 
-	// SkipTo is the last entry that the caller of Open does not need. Open returns those after it,
-	// and does not change the log.
+	// SkipTo is the index of the last entry that the caller of Open does not need. Open returns
+	// only later entries; the skipped ones stay in the log.
 	SkipTo uint64
 
 	// Salt is mixed into the checksums of new segments. Without it, a client could put the
@@ -197,9 +197,9 @@ func newLog(o Options) (*Log, error) {
 // Append writes b as one batch with one write. It is durable after the next Sync. The log keeps
 // nothing of b.
 //
-// If the active segment is full, Append first begins the next one, which syncs. An error from
-// making that segment, such as a full disk, leaves the log unchanged, and the caller may try
-// again. An error of the write itself, or of a sync, is final.
+// If the active segment is full, Append first begins the next one, which syncs. An error from making that
+// segment, such as a full disk, leaves the log unchanged, and the caller may try again. An error of the write
+// itself, of a sync, or of renaming the new segment is final: every later call fails.
 //
 // Append refuses a batch that contradicts the log, and changes nothing then: a gap, an entry at
 // or below Commit, a Commit above the last entry, or a Term or Commit that decreases. Such a
@@ -342,9 +342,9 @@ func (l *Log) writeHere() error {
 	return err
 }
 
-// fill extends the zeros of the active segment up to at least the offset need. It also fills
-// the range of the next batch: if the disk is full, the write of zeros must fail, not the write
-// of data.
+// fill extends the zeros of the active segment up to at least the offset need. The range of the
+// next batch is zeroed too, so that a full disk fails the write of zeros, which can be retried, and
+// not the write of the batch.
 func (l *Log) fill(need int64) error {
 	upTo := max(need, min(l.opts.SegmentBytes, l.filled+fillStep))
 	if err := writeZeros(l.active, l.filled, upTo); err != nil {
@@ -397,11 +397,11 @@ func (l *Log) Size() int64 {
 // none.
 func (l *Log) Last() Position { return l.last }
 
-// Release allows the log to lose entries ≤ index, and deletes the segments that have only
-// such entries. It keeps all entries above the Commit of the last synced HardState, and the
-// active segment. From an Installing record until the sync of the record that ends it, nothing
-// is deleted. The HardState is always in a remaining segment, because the active one begins
-// with it. While the disk has room, the file of one segment is kept under a temporary name, for Prepare.
+// Release allows the log to lose entries ≤ index, and deletes the segments that have only such entries. It keeps all
+// entries above the Commit of the last synced HardState, and the active segment. From an Installing record until the
+// sync of the record that ends it, nothing is deleted. The HardState is always in a remaining segment, because the
+// active one begins with it. The file of one released segment is kept under a temporary name for Prepare, but only as
+// long as the disk has room.
 func (l *Log) Release(index uint64) error {
 	if l.failed != nil {
 		return l.failed
@@ -421,10 +421,10 @@ func (l *Log) Release(index uint64) error {
 	return nil
 }
 
-// Reset discards all entries. The log then continues after start. It is the last step of a
-// snapshot install. Term and Vote stay, Commit becomes start.Index, and an Installing record
-// ends. When Reset returns, all of that is durable and the old segments are deleted. start must
-// not be below Commit. An error is final, unless no new segment could be made.
+// Reset discards all entries. The log then continues after start. It is the last step of a snapshot
+// install. Term and Vote stay, Commit becomes start.Index, and an Installing record ends. When
+// Reset returns, all of that is durable and the old segments are deleted. start must not be below
+// Commit. An error of a sync, or of renaming the new segment, is final: every later call fails.
 func (l *Log) Reset(start Position) error {
 	if l.failed != nil {
 		return l.failed
@@ -446,9 +446,9 @@ func (l *Log) Reset(start Position) error {
 	return nil
 }
 
-// Close syncs the log and seals it with an empty batch, which records everything before it as
-// durable. So damage to the log of a stopped member can be told from a torn tail. Close does
-// not wait for a running Prepare. Its file is removed when Prepare ends, or at the next Open.
+// Close syncs the log and seals it with an empty batch, which records everything before it as durable. So
+// damage to the log of a stopped member can be told from a torn tail. Close does not wait for a running
+// Prepare. Prepare removes its file when it ends; failing that, the next Open does.
 func (l *Log) Close() error {
 	if errors.Is(l.failed, ErrClosed) {
 		return nil

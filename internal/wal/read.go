@@ -13,8 +13,8 @@ type Content struct {
 	Recovered
 }
 
-// Read reads the log in a directory. It changes nothing: a torn tail is left out of Content and stays on disk. Damage is an error, as
-// it is for Open. No other process may write the log meanwhile.
+// Read reads the log in a directory. It changes nothing: a torn tail is left out of Content and stays on disk. Like
+// Open, it returns an error for a damaged log. No other process may write the log meanwhile.
 func Read(fs vfs.FS, dir string) (*Content, error) {
 	ids, _, err := listSegments(fs, dir)
 	if err != nil && !isNotExist(err) {

@@ -28,8 +28,8 @@ type TornTail struct {
 	Bytes  int64 // from Offset to the end of the last 8-byte word that was not zero
 }
 
-// Open recovers the log in o.Dir. Everything that it returns is durable: Open writes bytes
-// again, and syncs them, if no successful sync of them is known. It erases a torn tail.
+// Open recovers the log in o.Dir. Everything that it returns is durable: Open rewrites and syncs
+// all bytes that are not known to be durable. It erases a torn tail.
 //
 // Open refuses damage with a *CorruptError, a log of another member with an *IdentityError, a
 // log of a later version with a *NewerFormatError, and an empty directory with ErrNoLog. The
@@ -205,8 +205,8 @@ func (s *scan) checkIdentity(o Options) error {
 	return nil
 }
 
-// segment reads one segment. first means that no earlier segment counts. last means that it
-// becomes the active one.
+// segment reads one segment. If first is set, the log begins with this segment. If last is set, the
+// segment becomes the active one.
 func (r *recovery) segment(s *scan, first, last bool) error {
 	l := r.log
 	switch {
@@ -333,9 +333,9 @@ func (r *recovery) entry(e *entryRecord) error {
 	case pos.Index <= l.opts.SkipTo:
 		r.prev, r.entries = pos, nil
 	case pos.Index <= r.prev.Index:
-		// The first remaining segment overwrites entries of a released one. All entries up to r.prev
-		// were released with it, and so was this one. It becomes the entry before the first, because
-		// its term is known.
+		// The first remaining segment overwrites entries of a released one. All entries up to
+		// r.prev were released with it, and this entry is in that range. It becomes the new r.prev,
+		// because its term is known.
 		r.prev, r.entries = pos, nil
 	default:
 		r.entries = append(r.entries[:pos.Index-r.prev.Index-1], e.message())

@@ -75,8 +75,9 @@ func (l *Log) deleteOldest() error {
 	return l.forgetOldest()
 }
 
-// retireOldest takes the first segment out of the log. If no other file is kept and the disk has room, its file is
-// renamed and kept for a later Prepare. A deletion would block the caller, and on a file system with discard also the next sync.
+// retireOldest takes the first segment out of the log. If no other file is kept and the disk has room, the segment's
+// file is renamed and kept for a later Prepare. Deleting it would block the caller and, on a file system mounted with
+// discard, also delay the next sync.
 func (l *Log) retireOldest() error {
 	path := l.path(l.segments[0].id)
 	if l.spare.hasRetired() || !l.opts.roomToKeep() {

@@ -55,8 +55,8 @@ func (o *Options) roomToKeep() bool {
 // NeedsPrepare reports whether the active segment is at least half full and no next one is ready or being made.
 func (l *Log) NeedsPrepare() bool { return l.spare.needed() }
 
-// spare passes the file of the next segment from Prepare to the log. It is the only data that
-// two goroutines share.
+// spare passes the file of the next segment from Prepare to the log. It is the only mutable part of
+// a Log that two goroutines share.
 type spare struct {
 	mu struct {
 		sync.Mutex

@@ -19,8 +19,8 @@ func (b *backlog) push(s *Stream) {
 	b.more.Signal()
 }
 
-// pop takes the first stream, nil if there is none. With wait it blocks until there is one, and
-// returns nil once the backlog is closed.
+// pop removes and returns the first stream, or nil if there is none. If wait is set, it blocks
+// until there is a stream, and returns nil once the backlog is closed.
 func (b *backlog) pop(wait bool) *Stream {
 	b.mu.Lock()
 	defer b.mu.Unlock()

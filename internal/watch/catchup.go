@@ -38,8 +38,7 @@ type finding struct {
 	last map[string]past // by key, if a watcher wants previous records
 }
 
-// past has the record of a key before the revision main and after it. nil means that the key
-// did not exist.
+// past has the records of a key before and after the revision past.main. nil means that the key did not exist.
 type past struct {
 	main          int64
 	before, after []byte
@@ -153,12 +152,12 @@ func (s *Stream) plan() (f *finding, more bool) {
 	return s.findingLocked(view, kept, len(rest) == 0), false
 }
 
-// mostServed limits the watchers of a stream that one slice serves. With more, the hub would be
-// locked for long.
+// mostServed limits the watchers of a stream that one slice serves. Serving more would keep the hub
+// locked for too long.
 const mostServed = 8192
 
-// findingLocked prepares a slice for lagging watchers. all means that no other watchers of the
-// stream lag. The index of the last slice may then still be valid.
+// findingLocked prepares a slice for lagging watchers. If all is set, served has every lagging
+// watcher of the stream, and the index of the previous slice may be reused.
 func (s *Stream) findingLocked(view *mvcc.View, served []*watcher, all bool) *finding {
 	h := s.h
 	if s.found == nil {
@@ -198,8 +197,8 @@ func (f *finding) end(h *Hub) {
 var errTooMuch = errors.New("watch: too many events for too many watchers")
 
 // read reads a slice and returns the revision after it. With several watchers, it returns
-// errTooMuch if the number of matches exceeds most. It does not lock the hub: CatchUp owns
-// lagging watchers, except for their cancellation, which read ignores.
+// errTooMuch if the number of matches exceeds the limit most. It does not lock the hub: CatchUp
+// owns lagging watchers, except for their cancellation, which read ignores.
 func (f *finding) read(most int) (next int64, err error) {
 	b := f.batch
 	if f.index == nil {
@@ -238,9 +237,10 @@ func (f *finding) read(most int) (next int64, err error) {
 	return next, errors.Join(failed, err)
 }
 
-// complete adds the previous record to the last event, if c is an event and a watcher wants it.
-// The first event of a key in a slice reads the record from the store. Later ones get it from
-// the slice, which therefore records all further changes of that key.
+// complete adds the previous record to the event for c, if a watcher wants that record. The
+// parameter event reports whether c was just added to the batch. The first time a slice needs the
+// previous record of a key, complete reads it from the store. After that, f.last tracks all changes
+// of the key and supplies the record.
 func (f *finding) complete(c *mvcc.Change, event bool) (err error) {
 	at := len(f.batch.events) - 1
 	wanted := event && f.batch.events[at].wanted

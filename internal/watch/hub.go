@@ -86,9 +86,9 @@ func New(o Options) *Hub {
 	return h
 }
 
-// Take takes the changes of a batch after their publication, and before any client gets an
-// answer. It keeps the records, but not the slice. It never blocks, and does nothing if there
-// are no watchers.
+// Take queues the changes of a batch for Step. It is called after they are published, and before
+// any client gets an answer. It keeps the records, but not the slice. It never blocks, and does
+// nothing if there are no watchers.
 func (h *Hub) Take(changes []mvcc.Change) {
 	if len(changes) > 0 && h.active.Load() {
 		h.inbox.put(changes)
@@ -362,9 +362,9 @@ func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 	return ok
 }
 
-// Tick sends progress responses to watchers that want them regularly and have got nothing for
-// an interval. now is relative to any fixed moment. jitter returns a random delay for the next
-// response of a stream.
+// Tick sends progress responses to watchers that want them regularly and have got nothing for an
+// interval. The parameter now is the time since an arbitrary fixed moment. The function jitter
+// returns a random delay for the next response of a stream.
 func (h *Hub) Tick(now, interval time.Duration, jitter func(most time.Duration) time.Duration) {
 	var flushes []*Stream
 	h.mu.Lock()

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// Runner has the goroutines of a hub: one for live watchers, and a few for lagging ones. Their
-// number is limited, so that catching up leaves processors for other work.
+// Runner has the goroutines of a hub: one for live watchers, and up to mostCatchingUp for lagging
+// ones. The limit ensures that catching up leaves processors for other work.
 type Runner struct {
 	h    *Hub
 	stop chan struct{}

@@ -62,8 +62,8 @@ type Stream struct {
 	share int
 }
 
-// Open opens a stream. If a watcher allows fragments, its responses are split when they reach
-// fragment bytes. The caller closes the stream.
+// Open opens a stream. The parameter fragment is the size in bytes at which responses are split,
+// for watchers that allow fragments. The caller closes the stream.
 func (h *Hub) Open(sink Sink, fragment int) *Stream {
 	s := &Stream{h: h, sink: sink, fragment: fragment, watchers: map[int64]*watcher{}}
 	s.ready = func() { h.lagging.push(s) }
@@ -141,9 +141,9 @@ func (s *Stream) Cancel(id int64) {
 }
 
 // Review cancels the watchers for which verdict returns a reason, and sends the reason to the
-// client. When Review returns, these watchers get no more events, not even earlier ones.
-// verdict is called under the hub's lock, with keys as in Request, and must not keep them. No
-// watcher may be created on the stream meanwhile.
+// client. After Review returns, these watchers get no more events, not even those of earlier
+// revisions. verdict is called under the hub's lock, with keys as in Request, and must not keep
+// them. No watcher may be created on the stream meanwhile.
 func (s *Stream) Review(verdict func(key, end []byte) (reason string)) {
 	s.control(func(view *mvcc.View) *control {
 		s.h.eachLocked(&s.all, func(w *watcher) {

@@ -35,7 +35,7 @@ type watcher struct {
 	noPut, noDelete, prev, notify, fragment bool
 
 	live bool
-	dead bool // cancelled; if a compaction was the cause, its ID stays in use
+	dead bool // cancelled; after a compaction or an oversized response, its ID stays in use
 	told bool // it has received events since a regular progress response was last due
 	// next is the next revision that the watcher needs. It gets nothing below it.
 	next int64

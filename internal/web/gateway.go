@@ -142,10 +142,10 @@ const bodyLinger = 250 * time.Millisecond
 // serveBidi passes the body to the call while it sends the replies. The end of the body ends
 // only the client's half.
 //
-// The reply may end before the body. HTTP/1.1 must then close the connection, because the rest
-// of the body would be taken for the next request; the header of the reply announces that. If
-// the body has ended, net/http is already reading the next request, and a deadline would fail
-// it.
+// The reply may end before the body. HTTP/1.1 must then close the connection, because the rest of
+// the body would be taken for the next request; the header of the reply announces that. If the body
+// has ended, no read deadline is set: net/http is already reading the next request, and a deadline
+// would make that read fail.
 func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, source *source, body *requests, replies *replies) {
 	// By default HTTP/1.1 stops reading when a reply begins. HTTP/2 never does, and returns an
 	// error here, which can be ignored.
@@ -186,8 +186,8 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 	http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyLinger))
 }
 
-// stream sends a line for each reply, and one for a final error. begin is called before the
-// header is written. If bad returns an error, it replaces the error of the call.
+// stream sends a line for each reply, and one for a final error. It calls begin before it writes
+// the header. If the call fails and bad returns an error, that error is sent instead.
 func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin func(), bad func() error) {
 	begun := false
 	for {
@@ -230,8 +230,7 @@ func wrap(name string, b []byte) []byte {
 	return slices.Concat([]byte(`{"`+name+`":`), b, []byte("}\n"))
 }
 
-// requests converts the JSON values of a body to messages. limit is the maximal size of each in
-// bytes.
+// requests converts the JSON values of a body to messages. limit is the maximum size of each value in bytes.
 type requests struct {
 	method      *wire.Method
 	body        io.Reader
@@ -255,8 +254,8 @@ func (b *requests) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// only passes the only request to the call. An empty body means an empty message. Input after
-// the first value is ignored.
+// only sends the single request in the body, and closes the sending side of the call. An empty body
+// means an empty message. Input after the first value is ignored.
 func (b *requests) only(call *rpc.LocalCall) error {
 	req, err := b.next()
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -412,7 +411,7 @@ func httpStatus(c codes.Code) int {
 	return http.StatusInternalServerError
 }
 
-// passed has the HTTP headers that methods see, as grpcgateway-<name>.
+// passed lists the HTTP headers that are forwarded to methods, as grpcgateway-<name>.
 var passed = []string{
 	"Accept", "Accept-Charset", "Accept-Language", "Accept-Ranges", "Authorization", "Cache-Control", "Content-Type", "Cookie", "Date",
 	"Expect", "From", "If-Match", "If-Modified-Since", "If-None-Match", "If-Schedule-Tag-Match", "If-Unmodified-Since", "Max-Forwards",
@@ -425,9 +424,9 @@ const viaGateway = "grpcgateway-accept"
 
 const metadataPrefix = "Grpc-Metadata-"
 
-// metadata converts the headers of a request to the metadata of the call. HTTP headers get a
-// prefix, Authorization is also passed unchanged, and Grpc-Metadata-X becomes x. The value of a
-// name that ends in -bin must be base64.
+// metadata converts the headers of a request to the metadata of the call. The headers listed in
+// passed get the prefix grpcgateway-, Authorization is also passed unchanged, and Grpc-Metadata-X
+// becomes x. The value of a name that ends in -bin must be base64.
 func metadata(r *http.Request) ([]rpc.Field, error) {
 	var fields []rpc.Field
 	add := func(name, value string) {

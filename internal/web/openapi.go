@@ -16,11 +16,11 @@ import (
 	"etcd.alt/internal/methods"
 )
 
-// object is an object of JSON.
+// object is a JSON object.
 type object = map[string]any
 
-// openAPI returns the description of the gateway as a document of OpenAPI 3.0. It is made from the descriptors
-// of the messages and from methods.Table.
+// openAPI returns the description of the gateway as an OpenAPI 3.0 document. It is made from the descriptors of the
+// messages and from methods.Table.
 var openAPI = sync.OnceValues(func() ([]byte, error) {
 	registry, err := wire.Descriptors()
 	if err != nil {
@@ -135,7 +135,7 @@ func (s schemas) message(d protoreflect.MessageDescriptor) object {
 	return ref(name)
 }
 
-// field describes one value of a field. There are no maps in the interface.
+// field describes one value of a field. The API has no map fields.
 func (s schemas) field(f protoreflect.FieldDescriptor) object {
 	switch f.Kind() {
 	case protoreflect.MessageKind:

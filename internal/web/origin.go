@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// anybody is the element of a list that matches everything.
+// anybody is the wildcard in a list of origins or hosts.
 const anybody = "*"
 
 // crossOrigin refuses requests from origins that are neither listed nor the member's own, and
@@ -42,8 +42,8 @@ func ownOrigin(r *http.Request) bool {
 	return err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host)
 }
 
-// mayUseCookies reports whether a request may act with a browser's cookies, which are sent
-// along for any page: its origin must be the member's own, or listed by name.
+// mayUseCookies reports whether a request may authenticate with a cookie. Browsers send cookies
+// from any page, so the origin, if there is one, must be the member's own or listed by name.
 func mayUseCookies(origins []string, r *http.Request) bool {
 	origin := r.Header.Get("Origin")
 	return origin == "" || ownOrigin(r) || origin != anybody && listed(origins, origin)

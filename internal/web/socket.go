@@ -13,8 +13,8 @@ import (
 	"github.com/coder/websocket"
 )
 
-// bearer is the WebSocket subprotocol for a token: "Bearer, <token>". Browsers cannot set
-// headers.
+// bearer is the WebSocket subprotocol for a token: "Bearer, <token>". Browsers cannot set an
+// Authorization header on a WebSocket.
 const bearer = "Bearer"
 
 // tokenCookie is the name of a cookie that may have the token instead.
@@ -28,7 +28,7 @@ func wantsSocket(r *http.Request) bool {
 // serveSocket serves a path over a WebSocket: the client's frames are the body of the request,
 // and each line of the reply is a frame.
 //
-// Pages of the allowed origins may open one. Browsers send cookies for any page, so with a
+// Pages of the allowed origins may open a WebSocket. Browsers send cookies for any page, so with a
 // cookie the origin must be the member's own or listed by name.
 func (g *gateway) serveSocket(w http.ResponseWriter, r *http.Request) {
 	// crossOrigin has checked the origin.
@@ -75,8 +75,8 @@ func (g *gateway) serveSocket(w http.ResponseWriter, r *http.Request) {
 	<-read
 }
 
-// farewell is how long the member waits for a client to answer the closing handshake. The
-// member may be stopping.
+// farewell is how long the member waits for a client to answer the closing handshake. It is short
+// because the member may be stopping.
 const farewell = 250 * time.Millisecond
 
 // hijacked records the connection that the handshake takes over.
@@ -140,8 +140,8 @@ type socketWriter struct {
 	line   []byte // the incomplete last line
 }
 
-// Header implements http.ResponseWriter. The header was sent with the handshake, so it has no
-// effect.
+// Header implements http.ResponseWriter. The response header was sent with the handshake, so
+// changes to the returned map have no effect.
 func (w *socketWriter) Header() http.Header { return w.header }
 
 // WriteHeader implements http.ResponseWriter. Errors are sent as a line.

@@ -29,7 +29,7 @@ func serveCommandLine(w http.ResponseWriter, _ *http.Request) {
 	_, _ = io.WriteString(w, strings.Join(withoutSecrets(os.Args), "\x00")) // an error means that the client is gone
 }
 
-// withoutSecrets returns the arguments of a command without passwords.
+// withoutSecrets returns the arguments of a command with the passwords masked.
 func withoutSecrets(arguments []string) []string {
 	shown := make([]string, len(arguments))
 	flag := "" // the previous argument, if it is a flag without a value
@@ -45,7 +45,7 @@ func withoutSecrets(arguments []string) []string {
 	return shown
 }
 
-// masked returns the value of a flag without a password. A user may be given as name:password.
+// masked returns the value of a flag with any password replaced by "***". A user may be given as name:password.
 func masked(flag, value string) string {
 	if strings.Contains(flag, "password") {
 		return "***"
