@@ -40,7 +40,7 @@ func (m *Member) startArchive() error {
 	return nil
 }
 
-// archiveBase returns the state for the archive, unless it is known to be corrupt.
+// archiveBase returns a snapshot of the state for the archive. It fails if the alarm CORRUPT is raised for this member.
 func (m *Member) archiveBase() (archive.Snapshot, error) {
 	self := member.Alarm{MemberID: m.state.Data.Identity.MemberID, Type: etcdserverpb.AlarmType_CORRUPT}
 	if slices.Contains(m.state.View().Members.Alarms, self) {

@@ -17,12 +17,12 @@ import (
 	"etcd.alt/internal/service"
 )
 
-// assemble builds the parts that run on the open state. The replica runs when it
-// returns. began is the start time of the member.
+// assemble builds the parts that run on the open state. When assemble returns without an error, the
+// replica is running. began is the start time of the member.
 func (m *Member) assemble(began time.Time) error {
 	node, err := m.prepare()
 	if err != nil {
-		return errors.Join(err, m.state.Data.Log.Close()) // later the replica closes the log
+		return errors.Join(err, m.state.Data.Log.Close()) // there is no replica yet to close the log
 	}
 	answers := service.NewAnswers()
 	m.replica = m.newReplica(node, answers, began)

@@ -7,7 +7,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// AutomaticCache is the value of Config.CacheBytes with which the cache follows the size of the data, up to a
+// AutomaticCache is the value of Config.CacheBytes that makes the cache scale with the size of the data, up to a
 // sixteenth of the memory of the container or machine.
 const AutomaticCache = math.MinInt64
 

@@ -44,16 +44,16 @@ func (m *Member) routineTick() {
 	}
 }
 
-// lookInterval is the time between two measurements of the free space, which cost one or two
-// system calls. The bytes that are admitted in between are counted.
+// lookInterval is the time between two measurements of the free space, which cost one or two system
+// calls. Writes admitted between two measurements are deducted from the last result.
 const lookInterval = 250 * time.Millisecond
 
 // flushLooks is the number of measurements between two flushes of the store while space is
 // low.
 const flushLooks = 4
 
-// routineLook measures the free disk space. While it is low, it flushes the store regularly.
-// Only then can compactions free space, and old segments of the log be deleted.
+// routineLook measures the free disk space. While space is low, it flushes the store regularly:
+// only after a flush can compactions free space and old log segments be deleted.
 func (m *Member) routineLook() {
 	t := time.NewTicker(lookInterval)
 	defer t.Stop()
@@ -77,10 +77,10 @@ func (m *Member) routineLook() {
 	}
 }
 
-// rewrite compacts a small store, unless there was no flush since its last compaction. *done is
-// the store's number of flushes at that time. By itself the engine compacts only after many
-// deletions, which may never come while space is low. During the compaction the space is not
-// measured, and no put is admitted.
+// rewrite compacts the store if it is small, the disk has room for a copy, and there was a flush
+// since the last rewrite. *done is the store's number of flushes at the last rewrite. By itself the
+// engine compacts only after many deletions, which may never come while space is low. The
+// compaction blocks routineLook, so meanwhile the space is not measured and no put is admitted.
 func (m *Member) rewrite(done *uint64) {
 	s := m.state.Data.Store()
 	stored, err := s.DiskBytes()
@@ -101,7 +101,7 @@ func (m *Member) look() {
 	m.space.Look(int64(stored))
 }
 
-// routineCompact compacts the history by the policy, while this member leads.
+// routineCompact compacts the history according to policy, whenever this member is the leader.
 func (m *Member) routineCompact(policy compactor.Policy) {
 	ctx, cancel := m.untilStop()
 	defer cancel()
@@ -131,8 +131,8 @@ func (m *Member) routineCompact(policy compactor.Policy) {
 	}
 }
 
-// compactions returns a callback for the start and the end of each compaction. It logs each one
-// that has freed its space, in upstream's words.
+// compactions returns a callback for the start and the end of each compaction. The callback logs
+// upstream's message when a compaction has freed its space.
 func (m *Member) compactions() func(revision int64, ended bool) {
 	began := map[int64]time.Time{} // by revision
 	return func(revision int64, ended bool) {
@@ -141,7 +141,7 @@ func (m *Member) compactions() func(revision int64, ended bool) {
 			return
 		}
 		fields := []zap.Field{zap.Int64("compact-revision", revision)}
-		if at, ok := began[revision]; ok { // else it began before the last start
+		if at, ok := began[revision]; ok { // else it began before the member started
 			fields = append(fields, zap.Duration("took", time.Since(at)))
 		}
 		for one := range began {

@@ -23,8 +23,8 @@ const (
 	// collectorShare is the part of a processor that collections may take before more garbage is
 	// allowed. One collection of a million keys takes about a third of a second.
 	collectorShare = 0.05
-	// collectorCalm is the number of intervals without a collection after which the memory of a busy
-	// time is given back. Go's runtime keeps it otherwise.
+	// collectorCalm is the number of intervals without a collection after which memory from a busy
+	// period is returned to the system. Otherwise Go's runtime would keep it.
 	collectorCalm = 5
 )
 
@@ -44,7 +44,7 @@ func startCollector() *collector {
 	return c
 }
 
-// follow adapts to the live heap and to the work of the collections until ctx ends.
+// follow adjusts GOGC to the live heap and to the CPU time of collections, until ctx ends.
 func (c *collector) follow(ctx context.Context) {
 	if c.off {
 		return

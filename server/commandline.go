@@ -93,7 +93,7 @@ func (a *argument) String() string {
 	return a.line.table[a.row].value.String()
 }
 
-// IsBoolFlag allows the flag without a value.
+// IsBoolFlag reports whether the flag is boolean, and so may be given without a value.
 func (a *argument) IsBoolFlag() bool {
 	b, ok := a.line.table[a.row].value.(interface{ IsBoolFlag() bool })
 	return ok && b.IsBoolFlag()

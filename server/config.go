@@ -105,7 +105,7 @@ type Config struct {
 	TracingAddress      string // of the collector, host:port
 	TracingServiceName  string
 	TracingInstanceID   string
-	TracingSamplingRate uint // traces sampled per million that begin at this member
+	TracingSamplingRate uint // sampled traces per million that begin at this member
 
 	EnableGRPCGateway bool // the RPCs as JSON under /v3/
 
@@ -119,7 +119,7 @@ type Config struct {
 	InitialCorruptCheck  bool          // compare hashes with the other members before clients are served
 	CorruptCheckTime     time.Duration // how often the leader compares the hashes of all members; 0: never
 	CompactHashCheck     bool          // compare the hashes of compactions, and of all keys after a day without one
-	CompactHashCheckTime time.Duration // how often the leader does so
+	CompactHashCheckTime time.Duration // how often the leader runs the CompactHashCheck
 	RepairCorruption     bool          // replace the state at the start if the alarm CORRUPT is raised for this member
 	SetMemberLocalAddr   bool          // dial other members from the address of InitialAdvertisePeerURLs
 
@@ -220,7 +220,7 @@ func (c *Config) quota() machine.Quota {
 
 const (
 	defaultQuota = 2 << 30
-	// Above largeQuota there is a warning.
+	// A quota above largeQuota causes a warning at startup.
 	largeQuota = 8 << 30
 )
 

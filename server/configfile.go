@@ -20,7 +20,7 @@ import (
 const (
 	// maxConfigFile bounds the bytes of a configuration file.
 	maxConfigFile = 1 << 20
-	// maxConfigKeys bounds its keys, with those that it repeats by reference.
+	// maxConfigKeys bounds the keys of a configuration file, including those repeated through YAML aliases.
 	maxConfigKeys = 10_000
 )
 
@@ -163,7 +163,8 @@ func (f *configFile) key(path string, key, value *yaml.Node) error {
 	return nil
 }
 
-// checkUnit warns of a duration that is unlikely to be meant in nanoseconds.
+// checkUnit warns of a duration without a unit that comes to less than a millisecond. Such a number
+// counts nanoseconds, which is probably not intended.
 func (f *configFile) checkUnit(row int, o origin, text string) {
 	d, ok := f.table[row].value.(*duration)
 	if _, err := parseWhole(text); ok && err == nil && *d > 0 && time.Duration(*d) < time.Millisecond {
@@ -231,8 +232,8 @@ func explain(data []byte, err error) error {
 	return fmt.Errorf("neither YAML nor JSON: %s", text)
 }
 
-// checkEncoding returns an error with the first line that is not UTF-8. The YAML library
-// decodes UTF-16 with a byte order mark.
+// checkEncoding returns an error with the first line that is not UTF-8. UTF-16 with a byte order
+// mark is accepted, because the YAML library decodes it.
 func checkEncoding(data []byte) error {
 	if bytes.HasPrefix(data, []byte{0xff, 0xfe}) || bytes.HasPrefix(data, []byte{0xfe, 0xff}) || utf8.Valid(data) {
 		return nil
@@ -251,8 +252,8 @@ func checkEncoding(data []byte) error {
 	return fmt.Errorf("line %d: the text is not valid UTF-8; save the file as UTF-8", line)
 }
 
-// joinSurrogates replaces each pair of JSON escapes for one character by that character,
-// because YAML does not have such pairs.
+// joinSurrogates replaces each escaped surrogate pair in a JSON file with the character it encodes,
+// because YAML does not support such pairs.
 func joinSurrogates(data []byte) []byte {
 	if !bytes.Contains(data, []byte(`\u`)) || !json.Valid(bytes.TrimPrefix(data, []byte("\ufeff"))) {
 		return data

@@ -18,11 +18,11 @@ import (
 
 // Bounds of a comparison of hashes.
 const (
-	// hashTimeout is how much longer than this member the others may take to compute their hashes. A
-	// member reads all of its keys for one. It also limits the proposal of an alarm.
+	// hashTimeout is how much longer than this member the others may take to compute their hashes,
+	// which requires reading all keys. hashTimeout also limits the proposal of an alarm.
 	hashTimeout = 30 * time.Second
-	// hashRounds limits the attempts to get comparable hashes. They are not comparable after a
-	// compaction in between.
+	// hashRounds limits the attempts to get comparable hashes. Two hashes are not comparable if a
+	// compaction happened between them.
 	hashRounds = 3
 	// hashTries limits the comparisons after a compaction if a member does not answer.
 	hashTries = 3
@@ -133,8 +133,8 @@ type otherHash struct {
 	known bool // hash was received and is comparable with this member's
 }
 
-// suspects returns the members with another hash than the majority. Without a majority it returns
-// those that differ from this member.
+// suspects returns the members with a hash that differs from the majority's. Without a majority it
+// returns those that differ from this member.
 func suspects(self uint64, own uint32, others []otherHash) (ids []uint64) {
 	right, count := own, map[uint32]int{own: 1}
 	for _, o := range others {
@@ -158,7 +158,7 @@ func suspects(self uint64, own uint32, others []otherHash) (ids []uint64) {
 	return ids
 }
 
-// raiseCorrupt raises the alarm CORRUPT for a member, unless it is raised.
+// raiseCorrupt raises the alarm CORRUPT for a member, unless it is already raised.
 func (m *Member) raiseCorrupt(ctx context.Context, id uint64) error {
 	alarm := member.Alarm{MemberID: id, Type: etcdserverpb.AlarmType_CORRUPT}
 	if members := m.state.View().Members; members.Raise(alarm) == members {
@@ -170,8 +170,8 @@ func (m *Member) raiseCorrupt(ctx context.Context, id uint64) error {
 
 // proposeAlarm raises or disarms an alarm through the log.
 func (m *Member) proposeAlarm(ctx context.Context, action etcdserverpb.AlarmRequest_AlarmAction, alarm member.Alarm) error {
-	// The service's request IDs count up by one from the member's start time. It would need 256,000
-	// requests a second to collide with this ID, which is made from the present time.
+	// The service's request IDs count up by one from the member's start time. The service would have to
+	// average 256,000 requests a second to collide with this ID, which is made from the present time.
 	r := &etcdserverpb.InternalRaftRequest{
 		Header: &etcdserverpb.RequestHeader{ID: proposer.FirstRequestID(m.state.Data.Identity.MemberID, time.Now().UnixMilli())},
 		Alarm:  &etcdserverpb.AlarmRequest{Action: action, MemberID: alarm.MemberID, Alarm: alarm.Type},

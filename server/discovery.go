@@ -104,8 +104,8 @@ func (v *validator) checkDiscovery() {
 	}
 }
 
-// firstMembers returns the first members of the cluster, and this one among them. If they are to be
-// discovered, it blocks until they are known.
+// firstMembers returns the first members of the cluster, and this one among them. With discovery,
+// it blocks until they are known.
 func (m *Member) firstMembers(ctx context.Context) (all []member.Member, self member.Member, err error) {
 	switch c := m.config; {
 	case c.Discovery.SRV != "":
@@ -117,8 +117,9 @@ func (m *Member) firstMembers(ctx context.Context) (all []member.Member, self me
 	}
 }
 
-// membersBySRV returns the members that have DNS SRV records. They have no names until they have
-// started: records have none, and the first entries of the log must be the same on all members.
+// membersBySRV returns the members that have DNS SRV records. The members have no names until they
+// have started: SRV records carry no member names, and the first entries of the log must be the
+// same on all members.
 func (m *Member) membersBySRV(ctx context.Context) (all []member.Member, self member.Member, err error) {
 	c := m.config
 	found, own, err := discovery.FromSRV(ctx, discovery.SRVOptions{
@@ -138,7 +139,8 @@ func (m *Member) membersBySRV(ctx context.Context) (all []member.Member, self me
 	return all, self, nil
 }
 
-// membersByToken registers this member at the discovery service, and returns all that have done so.
+// membersByToken registers this member at the discovery service, waits for the other members to
+// register, and returns all of them.
 func (m *Member) membersByToken(ctx context.Context) (all []member.Member, self member.Member, err error) {
 	c := m.config
 	if c.InitialClusterState != stateNew {

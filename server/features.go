@@ -15,7 +15,7 @@ const (
 	stageBeta  = "BETA"
 )
 
-// Two gates stand for all others of a stage.
+// Each of these two gates switches all gates of its stage.
 const (
 	allAlpha = "AllAlpha"
 	allBeta  = "AllBeta"
@@ -118,7 +118,7 @@ func (g *gates) open(f feature) bool {
 	return f.standard
 }
 
-// checkFeatures refuses a gate without the gate that it needs.
+// checkFeatures refuses LeaseCheckpointPersist unless LeaseCheckpoint is enabled.
 func (v *validator) checkFeatures() {
 	needed := slices.IndexFunc(features, func(f feature) bool { return f.name == "LeaseCheckpoint" })
 	if v.gates.given["LeaseCheckpointPersist"] && !v.gates.open(features[needed]) {

@@ -32,8 +32,8 @@ const (
 	obsolete
 )
 
-// foreignSettings returns the rows of upstream's settings without effect. Each value
-// is private to the row.
+// foreignSettings returns the rows of upstream's settings without effect. Each row stores its value
+// itself, not in a Config.
 func foreignSettings() []setting {
 	rows := []setting{
 		ignored("snapshot-count", whole(10000), ineffective, "the raft log is cut by its size", "100000"),

@@ -9,9 +9,9 @@ import (
 	"etcd.alt/internal/service"
 )
 
-// health answers the health checks of the metrics ports. These ports are open from the
-// beginning, long before clients are served if a majority is missing. So a monitor can
-// distinguish a member that waits from one that hangs.
+// health answers the health checks of the metrics ports. These ports open early in startup. Without
+// a quorum, that may be long before clients are served. So a monitor can distinguish a member that
+// waits from one that hangs.
 type health struct {
 	service atomic.Pointer[service.Service] // nil while the data is being opened
 	serving atomic.Bool                     // clients are served

@@ -68,8 +68,8 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 const newTimeout = 10 * time.Second
 
 // checkNew asks the other members of a new cluster whether this one has started before. If it has,
-// it has lost its data and its votes, and must not vote again. Members that do not answer are taken
-// for not started.
+// it has lost its data and its votes, and must not vote again. A member that does not answer is
+// assumed not to have seen this one start.
 func (m *Member) checkNew(ctx context.Context, members []member.Member, self member.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, newTimeout)
 	defer cancel()

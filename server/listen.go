@@ -106,9 +106,9 @@ func (l *listeners) bind(c *Config, logger *zap.Logger) (err error) {
 	return nil
 }
 
-// bindClients opens the listeners of the RPC server, which limits their connections
-// and makes their handshakes. With --listen-client-http-urls the other URLs serve gRPC
-// alone. A URL that is in both lists serves both.
+// bindClients opens the listeners of the RPC server, which limits their connections and performs
+// the TLS handshakes. If --listen-client-http-urls is set, --listen-client-urls serve only gRPC. A
+// URL that is in both lists serves gRPC and HTTP.
 func (l *listeners) bindClients(c *Config, config *tls.Config) error {
 	l.protocols = map[net.Listener]rpc.Protocols{}
 	open := func(setting string, u url.URL, protocols rpc.Protocols) error {

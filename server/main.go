@@ -77,8 +77,8 @@ func variable(environ []string, name string) string {
 // such as timeout(1), send a signal to the process and to its group.
 const secondSignal = time.Second
 
-// run starts a member and stops it on the first signal. A signal after secondSignal ends the
-// process at once, also while the member starts.
+// run starts a member and stops it on the first signal. Once secondSignal has passed, another
+// signal ends the process at once, even while the member is starting.
 func run(c *Config, logger *zap.Logger, environ []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -39,8 +39,8 @@ const slowAppend = time.Second
 // drainTimeout is the time that running requests get at a clean stop.
 const drainTimeout = 5 * time.Second
 
-// messageSlack is how far a gRPC message may exceed --max-request-bytes, which limits the
-// request in the raft log.
+// messageSlack is the number of bytes by which a gRPC message may exceed --max-request-bytes. That
+// flag limits the size of the request in the raft log.
 const messageSlack = 512 << 10
 
 // Member is a running member. Start creates it, and Close stops it.
@@ -138,7 +138,7 @@ func (m *Member) start(ctx context.Context) error {
 		return err
 	}
 	if err := m.startArchive(); err != nil {
-		return errors.Join(err, m.state.Data.Log.Close()) // later the replica closes the log
+		return errors.Join(err, m.state.Data.Log.Close()) // there is no replica yet to close the log
 	}
 	if err := m.assemble(began); err != nil {
 		return err

@@ -25,7 +25,7 @@ const (
 	// leaderLook is the polling interval for the leader. At most one change of the leader is
 	// logged in each interval.
 	leaderLook = 100 * time.Millisecond
-	// maxChanges bounds the lines about the membership, per second and kind.
+	// maxChanges bounds the log lines about the membership, per second and message.
 	maxChanges = 20
 )
 
@@ -38,7 +38,7 @@ func newChronicle(logger *zap.Logger, cluster, self uint64) *chronicle {
 
 func hexID(key string, id uint64) zap.Field { return zap.String(key, fmt.Sprintf("%x", id)) }
 
-// note logs the differences between the members and those that it has logged before.
+// note logs how the membership has changed since the previous call. The first call logs all members.
 func (c *chronicle) note(now *member.View) {
 	before := c.members
 	c.members = now

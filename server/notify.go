@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// notifyTimeout bounds a message to a service manager that does not read.
+// notifyTimeout bounds the time to send a message, in case the service manager does not read its socket.
 const notifyTimeout = time.Second
 
 // NotifyReady tells the service manager that clients are served, if NOTIFY_SOCKET is among the

@@ -65,8 +65,8 @@ func (m *Member) openState(ctx context.Context) error {
 			},
 			Begin: func() (datadir.Beginning, error) {
 				begin, err := m.begin(ctx)
-				// After a signal the requests to other members fail. That must not pass for members that have not
-				// started.
+				// After a signal the requests to other members fail. These failures must not be taken to mean that this
+				// member has never started.
 				return begin, cmp.Or(err, ctx.Err())
 			},
 			Locked: func() {
@@ -117,8 +117,8 @@ func (m *Member) openState(ctx context.Context) error {
 	return nil
 }
 
-// checkDirectories returns an error with the flag if a directory exists and cannot be read, for example
-// because it belongs to another user.
+// checkDirectories returns an error that names the flag if --data-dir or --wal-dir exists but
+// cannot be read, for example because it belongs to another user.
 func (m *Member) checkDirectories() error {
 	for _, d := range [...]struct{ flag, path string }{{"--data-dir", m.config.directory()}, {"--wal-dir", m.config.WALDir}} {
 		if d.path == "" {
@@ -157,7 +157,7 @@ func (m *Member) begin(ctx context.Context) (datadir.Beginning, error) {
 	return m.join(ctx, members, self)
 }
 
-// defragment runs a defragmentation, and logs its begin and its end.
+// defragment runs a defragmentation, and logs its start and its end.
 func (m *Member) defragment(run func() error) error {
 	before, _ := m.state.DiskBytes()
 	m.logger.Info("starting defragment", zap.Uint64("current-db-size-bytes", before))

@@ -13,8 +13,7 @@ const (
 // retrySpan is the pause before the store retries a compaction that has read corrupt data.
 const retrySpan = 10 * time.Millisecond
 
-// pace returns a function that work in the background calls between its steps. It belongs
-// to one goroutine.
+// pace returns a function for background work to call between its steps. Only one goroutine may use that function.
 func pace() (rest func()) {
 	began := time.Now()
 	return func() {

@@ -25,12 +25,11 @@ func (e *UsageError) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e *UsageError) Unwrap() error { return e.Err }
 
-// Parse reads a configuration from the arguments after the program's name and from
-// environment variables in the form NAME=value. A setting may come from one of the two,
-// not from both. With --config-file (or ETCD_CONFIG_FILE) all settings come from that
-// file. Help goes to out. The warnings are for the log. If a value cannot be read, the
-// error names every problem of the configuration, and c is only good for its log
-// settings.
+// Parse reads a configuration from the arguments after the program's name and from environment
+// variables in the form NAME=value. A setting may come from one of the two, not from both. With
+// --config-file (or ETCD_CONFIG_FILE) all settings come from that file. Help goes to out. The
+// warnings are for the log. If a value cannot be parsed, the error names every problem of the
+// configuration, and only the log settings of c may be used.
 func Parse(args, environ []string, out io.Writer) (c *Config, warnings []string, err error) {
 	line := &commandLine{intake: newIntake(Default())}
 	if line.parse(args) != nil {
@@ -87,8 +86,8 @@ func newIntake(c *Config) *intake {
 	return in
 }
 
-// take sets row i of the table. An empty value means the default if it has no meaning
-// of its own. It reports whether the value can be read.
+// take sets row i of the table. An empty value selects the default, unless it has a meaning of its
+// own for the setting. take reports whether the value could be parsed.
 func (in *intake) take(i int, o origin, value string) bool {
 	s := &in.table[i]
 	set := s.value.Set

@@ -48,14 +48,14 @@ func (m *Member) servePeers() error {
 	return nil
 }
 
-// close closes all connections, and ends the contexts of their requests. A request with an unread body
-// would not notice the end of its connection.
+// close closes all connections, and ends the contexts of their requests. Without the cancellation,
+// the handler of a request with an unread body would not notice that its connection is closed.
 func (p *peerPort) close() error {
 	defer p.cancel()
 	return p.server.Close()
 }
 
-// wait blocks until no request is served. It is called once, after close and before the data is closed.
+// wait blocks until all running requests have ended. It is called once, after close and before the data is closed.
 func (p *peerPort) wait() { p.busy.Lock() }
 
 // hasNoData makes requests for the member list fail at once, until serve is called.

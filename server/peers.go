@@ -66,10 +66,10 @@ func newPeers(m *Member) (*peers, error) {
 	return p, nil
 }
 
-// dialFrom returns the address from which a member with --feature-gates
-// SetMemberLocalAddr=true dials the others: the first address in --initial-advertise-peer-urls.
-// A loopback address counts only if all URLs have one, since no other host can be dialed from
-// it. Without an address the system chooses one.
+// dialFrom returns the address from which a member with --feature-gates SetMemberLocalAddr=true
+// dials the others: the first IP address in --initial-advertise-peer-urls. A loopback address
+// counts only if all URLs have one, since no other host can be dialed from it. If the result is the
+// zero Addr, the system chooses the address.
 func (c *Config) dialFrom() netip.Addr {
 	var loopback netip.Addr
 	if !c.SetMemberLocalAddr {
@@ -194,7 +194,7 @@ func (p *peers) versionOf(ctx context.Context, one member.Member) (v version.Num
 // askTimeout bounds a request to another member, over all its URLs.
 const askTimeout = 5 * time.Second
 
-// ask tries the URLs of a member until it answers. An error of package errs is an answer.
+// ask tries the URLs of a member until it answers. An *errs.Error counts as an answer.
 func (p *peers) ask(ctx context.Context, urls []string, question func(context.Context, string) error) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

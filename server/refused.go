@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// refusedLines limits the lines about refused connections in a second.
+// refusedLines limits the log lines per second about refused connections.
 const refusedLines = 5
 
 // refusals writes a line for each refused connection, up to a limit, so that an

@@ -27,9 +27,9 @@ const (
 	repairPause   = time.Second
 )
 
-// repair replaces the state of this member by that of another one if the alarm CORRUPT is raised for it. It
-// is called when the state was opened with these options, and before raft starts. datadir.Data.Replace
-// describes which data stays.
+// repair replaces the state of this member with that of another one, if the alarm CORRUPT is raised for this member and
+// --repair-corruption is set. It is called after the state was opened with o, and before raft starts.
+// datadir.Data.Replace describes which data stays.
 func (m *Member) repair(ctx context.Context, o state.Options) error {
 	id := hex(m.state.Data.Identity.MemberID)
 	raised, err := alarmedSelf(m.state)
@@ -59,7 +59,8 @@ func (m *Member) repair(ctx context.Context, o state.Options) error {
 	return err
 }
 
-// alarmedSelf reports whether the alarm CORRUPT is raised for this member, after all entries in its log.
+// alarmedSelf reports whether the alarm CORRUPT is raised for this member, taking into account the log entries that are
+// not applied yet.
 func alarmedSelf(s *state.State) (bool, error) {
 	d := s.Data
 	alarm := member.Alarm{MemberID: d.Identity.MemberID, Type: etcdserverpb.AlarmType_CORRUPT}
@@ -147,8 +148,8 @@ func (m *Member) confirmRepair(ctx context.Context) error {
 	return nil
 }
 
-// serveState returns a copy of the state for a member with a corrupt one. It makes one copy at a
-// time.
+// serveState returns a copy of the state for a member that has the alarm CORRUPT. It fails while
+// another copy is being sent.
 func (p *peers) serveState(_ context.Context, from uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error) {
 	corrupt := func(id uint64) bool {
 		return slices.Contains(p.m.state.View().Members.Alarms, member.Alarm{MemberID: id, Type: etcdserverpb.AlarmType_CORRUPT})
@@ -172,7 +173,7 @@ func (p *peers) serveState(_ context.Context, from uint64) (*raftpb.SnapshotMeta
 	return &raftpb.SnapshotMetadata{Index: proto.Uint64(a.Index), Term: proto.Uint64(a.Term)}, &copied{content, p}, nil
 }
 
-// copied allows the next copy when it is closed.
+// copied is a copy of the state that is being sent. Closing it allows the next copy.
 type copied struct {
 	io.ReadCloser
 	p *peers

@@ -83,8 +83,8 @@ func (m *Member) clientURLs() []string {
 	return all
 }
 
-// serveMetrics opens the metrics ports. Until the member serves clients, some pages return an
-// error, and some metrics are missing.
+// serveMetrics starts serving on the metrics listeners. Until the member serves clients, some pages
+// return an error, and some metrics are missing.
 func (m *Member) serveMetrics() error {
 	quiet, err := zap.NewStdLogAt(m.logger.Named("metrics"), zap.DebugLevel)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 // not slowed down by its log.
 const slowPause = time.Second
 
-// slowLines logs requests that take longer than a limit, with at most one line in slowPause.
-// The next line has the number of suppressed ones. Several goroutines may use it.
+// slowLines logs requests that take longer than a limit, with at most one line per slowPause. Each
+// line has the number of requests suppressed since the previous one. Several goroutines may use it.
 type slowLines struct {
 	message string
 	key     string // the name of the log field for limit

@@ -84,7 +84,7 @@ func indent(line string) int {
 	return len(line) - len(text)
 }
 
-// section returns the blocks below a heading, without it.
+// section returns the blocks of the first section with one of the titles, without its heading.
 func section(blocks []block, titles ...string) []block {
 	for i, b := range blocks {
 		if b.kind != heading {

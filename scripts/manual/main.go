@@ -99,7 +99,7 @@ func (p program) output(args ...string) (string, error) {
 }
 
 // completion returns the script that completes the commands and flags of the program. etcd has no
-// command for it, so its flags are listed.
+// completion command, so its script is generated from the flags in its help text.
 func (p program) completion(shell string) (string, error) {
 	if p.name != "etcd" {
 		return p.output("completion", shell)

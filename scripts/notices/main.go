@@ -1,6 +1,6 @@
-// Command notices writes two files beside programs that were built: the licences of the
-// modules linked into them (THIRD_PARTY_NOTICES.txt) and a list of these modules in the
-// CycloneDX format (sbom.json). Both depend on the programs alone.
+// Command notices writes two files next to the built programs: the licences of the modules linked
+// into them (THIRD_PARTY_NOTICES.txt) and a list of these modules in the CycloneDX format
+// (sbom.json). Both depend on the programs alone.
 package main
 
 import (

@@ -40,7 +40,7 @@ func (s *site) sections() []section {
 	return all
 }
 
-// words adds the text below a node, with code and without comments.
+// words appends the text of n and its descendants, including code but not HTML comments.
 func (p *page) words(to *strings.Builder, n ast.Node) {
 	_ = ast.Walk(n, func(n ast.Node, entering bool) (ast.WalkStatus, error) {
 		if !entering {
