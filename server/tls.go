@@ -16,7 +16,7 @@ import (
 // secure reports whether the listener of a URL uses TLS.
 func secure(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
 
-// checkTLS refuses conflicting or incomplete TLS settings. The files are read only at start.
+// checkTLS refuses conflicting or incomplete TLS settings. It does not read the files; Start does.
 func (v *validator) checkTLS() {
 	if err := v.TLSProtocol.Validate(); err != nil {
 		v.refuse(err.Error(), "tls-min-version", "tls-max-version", "cipher-suites")
@@ -73,8 +73,8 @@ func (c *Config) clientAllow() *cert.Names {
 	return &c.ClientAllow
 }
 
-// makesPeerPair reports whether the certificate for other members is self-signed. It
-// is not if members need a certificate of a CA: no member would accept it.
+// makesPeerPair reports whether the member uses a self-signed peer certificate. It never does if peers
+// must present a certificate signed by a CA, because no member would accept a self-signed one.
 func (c *Config) makesPeerPair() bool { return c.PeerAutoTLS && c.PeerCertFile == "" && !c.asksPeers() }
 
 // selfSigned describes a self-signed certificate for listeners, at upstream's path in the data
@@ -132,8 +132,8 @@ func (c *Config) clientTLS(logger *zap.Logger) (*tls.Config, error) {
 	return s.Config(), nil
 }
 
-// clientFiles returns the files of listeners for clients. The list of revoked
-// certificates has no effect if clients are not asked for one.
+// clientFiles returns the TLS files of the client listeners. The CRL is left out if clients are not
+// asked for a certificate.
 func (c *Config) clientFiles() cert.Files {
 	f := cert.Files{Cert: c.ClientCertFile, Key: c.ClientKeyFile, CA: c.ClientTrustedCAFile, CRL: c.ClientCRLFile}
 	if !c.asksClients() {
@@ -142,8 +142,8 @@ func (c *Config) clientFiles() cert.Files {
 	return f
 }
 
-// checkDialPair reads the certificate for dialing client ports. This program does not use it,
-// but the files should exist.
+// checkDialPair checks that --client-cert-file and --client-key-file, the key pair for dialing client
+// ports, can be loaded. The member has no other use for them.
 func (c *Config) checkDialPair() error {
 	_, err := cert.NewClient(cert.ClientOptions{Files: cert.Files{
 		Cert: c.DialCertFile, CertName: "--client-cert-file",
@@ -192,9 +192,9 @@ func (c *Config) peerTLS(logger *zap.Logger) (*tls.Config, error) {
 	return s.Config(), nil
 }
 
-// peerClientTLS returns a source of TLS configurations for dialing other members, even if this
-// member has no https URL. With a self-signed certificate it accepts any certificate, because
-// those of the others cannot be verified.
+// peerClientTLS returns a source of TLS configurations for dialing other members, even if this member
+// has no https URL. If the member uses a self-signed certificate, it accepts any server certificate,
+// because those of the other members cannot be verified.
 func (c *Config) peerClientTLS(logger *zap.Logger) (func() *tls.Config, error) {
 	files := c.peerFiles()
 	if c.PeerClientCertFile != "" {

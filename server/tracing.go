@@ -57,7 +57,7 @@ func unaryMethods(methods []rpc.Method) (map[string]bool, error) {
 	return unary, nil
 }
 
-// isCollector reports whether a text is host:port.
+// isCollector reports whether address has the form host:port.
 func isCollector(address string) bool {
 	_, port, err := net.SplitHostPort(address)
 	return err == nil && port != "" && !strings.Contains(address, "/")

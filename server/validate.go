@@ -12,9 +12,9 @@ import (
 // maxElectionTimeout bounds --election-timeout.
 const maxElectionTimeout = 50 * time.Second
 
-// Validate returns an error that names every problem of a configuration, with the
-// settings and their values. It does not look at the disk. Start checks whether
-// --initial-cluster fits this member, and only if there is no data.
+// Validate returns an error that names every problem of a configuration, with the settings and their
+// values. It does not look at the disk. Whether --initial-cluster fits this member is checked later,
+// by Start, and only if the member has no data.
 func (c *Config) Validate() error { return c.problems(nil).err() }
 
 // problems returns what is wrong with c. Settings that have a problem in known are not
@@ -147,8 +147,8 @@ func (c *Config) compaction() (compactor.Policy, error) {
 	return compactor.Parse(c.AutoCompactionMode, c.AutoCompactionRetention)
 }
 
-// neverCompacts reports whether a duration was given instead of a number of revisions. Upstream
-// reads it as a number that no cluster reaches.
+// neverCompacts reports whether the retention is a duration although the mode is "revision". Upstream
+// reads such a value as a number of revisions that no cluster reaches.
 func (c *Config) neverCompacts() bool {
 	d, err := time.ParseDuration(c.AutoCompactionRetention)
 	return c.AutoCompactionMode == compactor.ModeRevision && err == nil && d > 0
@@ -226,7 +226,8 @@ func (c *Config) advice() []string {
 	return lines
 }
 
-// changed returns the settings that are not at their default.
+// changed returns the values of the settings that differ from their defaults, by ID. It leaves out
+// upstream's settings that have no effect here.
 func (c *Config) changed() map[string]string {
 	changed := map[string]string{}
 	defaults := settings(Default())

@@ -13,8 +13,8 @@ import (
 	"etcd.alt/internal/cert"
 )
 
-// The kinds of values. Each implements flag.Value. An error of Set describes what
-// the kind accepts, with its unit; the caller adds the setting and the value.
+// The types of setting values. Each implements flag.Value. An error from Set describes the values that
+// the type accepts, with their unit; the caller adds the setting's name and the rejected value.
 
 // A fileValue is spelled differently in a configuration file.
 type fileValue interface{ setFromFile(s string) error }
@@ -134,8 +134,7 @@ func (v *boolean) Set(s string) error {
 func (v *boolean) String() string   { return strconv.FormatBool(bool(*v)) }
 func (v *boolean) IsBoolFlag() bool { return true }
 
-// parseWhole reads a whole number. Beside plain digits it may be written as 1_000, 0x3e8 or
-// 1e3.
+// parseWhole parses a whole number. Besides plain digits it accepts forms such as 1_000, 0x3e8 and 1e3.
 func parseWhole(s string) (int64, error) {
 	s = strings.TrimSpace(s)
 	n, err := strconv.ParseInt(s, 10, 64)
@@ -288,8 +287,8 @@ func parseDuration(s string, unit time.Duration) (time.Duration, error) {
 	return d, err
 }
 
-// suites are IANA names of cipher suites. Set also accepts OpenSSL's names, and names without
-// the suffix _SHA256, as are common for ChaCha20.
+// suites are IANA names of cipher suites. Set also accepts OpenSSL's names, and names without the
+// suffix _SHA256, a common spelling of the ChaCha20 suites.
 type suites []string
 
 func (v *suites) Set(s string) error {

@@ -30,8 +30,9 @@ func (m *Member) routineVersion() {
 	}
 }
 
-// decideVersion sets the cluster's version to the lowest version of a member. It raises the version
-// only if all members have answered, and lowers it only for a downgrade.
+// decideVersion, on the leader, sets the cluster version to the lowest version of any member. It
+// raises the version only if all members have answered. It lowers the version only to the target of a
+// downgrade, and ends the downgrade once the lowest member version equals that target.
 func (m *Member) decideVersion(ctx context.Context) {
 	if !m.service.Leads() {
 		return

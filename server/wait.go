@@ -28,9 +28,9 @@ func (m *Member) waitServing(ctx context.Context) error {
 	}
 }
 
-// sayWaiting logs the reason why clients must wait. Without a leader it also logs the end of
-// the raft log. If a majority is lost, the member with the longest log is the one to continue
-// with.
+// sayWaiting logs why clients must wait. If there is no leader, it also logs the last term and index
+// of the raft log: after the loss of a majority, an operator should continue with the member that has
+// the longest log.
 func (m *Member) sayWaiting() {
 	s := m.replica.Status()
 	fields := []zap.Field{
