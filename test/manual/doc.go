@@ -23,9 +23,9 @@
 //	<!-- output: background -->  the output of the last commands in the background
 //	<!-- fails -->        the commands must fail
 //	<!-- background -->   the commands do not end by themselves. Those of etcdctl need no mark
-//	<!-- machines: 3 -->  the commands run on three machines: on m1 and 10.0.0.1 as they stand there, then with m2 and
-//	                      10.0.0.2 exchanged with these, and so on
-//	<!-- on: m2 -->       the commands run on another machine than m1: its /var/lib/etcd is another one
+//	<!-- machines: 3 -->  the commands run on three machines: first as written, then with m1 and 10.0.0.1 swapped
+//	                      with m2 and 10.0.0.2, and so on
+//	<!-- on: m2 -->       the commands run on m2 instead of m1; each machine has its own /var/lib/etcd
 //	<!-- file: NAME -->   the block is the contents of a file
 //	<!-- commands -->     the first column of the table has commands
 //	<!-- not run: WHY --> the block is not run: it needs something that the test lacks

@@ -77,8 +77,8 @@ func Of(t testing.TB, binary string) *Member {
 	return m
 }
 
-// Args adds flags to the command line of the next Start. If a flag is repeated, the last value
-// counts.
+// Args adds flags to the command line of every later Start or Launch. If a flag is repeated, the last
+// value wins.
 func (m *Member) Args(args ...string) { m.args = append(m.args, args...) }
 
 // Address returns the address for clients without TLS, as host:port.
@@ -106,7 +106,8 @@ func (m *Member) Start() {
 	require.NoError(m.t, err, "the member does not serve; its log:\n%s", m.Log())
 }
 
-// Launch starts the process and returns at once. The member may need others to serve.
+// Launch starts the process and returns at once. Use it for a member that cannot serve until others
+// have started.
 func (m *Member) Launch() {
 	m.t.Helper()
 	url := "http://" + m.address
@@ -130,7 +131,7 @@ func (m *Member) Launch() {
 // ended.
 func (m *Member) Exited() <-chan struct{} { return m.exited }
 
-// Err returns the error of the process, nil after a normal exit. It may be called after Exited
+// Err returns the error of the process, nil after a normal exit. It must be called only after Exited
 // is closed.
 func (m *Member) Err() error { return m.err }
 

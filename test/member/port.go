@@ -48,7 +48,7 @@ func Address() (string, error) {
 	}
 }
 
-// nextBlock finds a free block. The earlier ones stay occupied, because members may use their ports still.
+// nextBlock claims a free block. The earlier blocks stay claimed, because members may still use their ports.
 func nextBlock() error {
 	for _, n := range rand.Perm(blocks) {
 		first := lowestPort + n*portsOfBlock

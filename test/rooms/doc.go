@@ -1,2 +1,3 @@
-// Package rooms tests which package may import which, by the table in docs/architecture.md, and which packages read no clock.
+// Package rooms checks the imports between packages against the table in docs/architecture.md, and
+// checks that certain packages read no clock.
 package rooms

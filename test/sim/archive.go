@@ -103,7 +103,7 @@ func (s traceWriter) Write(b []byte) (int, error) {
 
 func (s traceWriter) Sync() error { return nil }
 
-// tickArchive regularly writes the waiting entries to the archive.
+// tickArchive writes the waiting entries to the archive, and schedules itself again after a random delay.
 func (h *host) tickArchive() {
 	h.writeArchive()
 	h.after(h.c.archiveDelay(10*time.Millisecond, 4*time.Second), h.tickArchive)
@@ -169,8 +169,8 @@ func (h *host) retained() uint64 {
 	return h.archive.Retained()
 }
 
-// noteSnapshot records that a snapshot up to an entry replaces the state and the log. From then on,
-// the entries that wait for the archive are only in memory.
+// noteSnapshot records that a snapshot at index to replaces the state and the log. Entries that are
+// not archived yet then exist only in memory, so the archive may miss them.
 func (h *host) noteSnapshot(to uint64) {
 	if h.archive != nil && to > h.archive.reached {
 		h.archive.missing = append(h.archive.missing, [2]uint64{h.archive.reached + 1, to})
@@ -210,7 +210,8 @@ func (h *host) failArchiveDisk() {
 	})
 }
 
-// crashArchive ends the archive with its member. If cut is true, its disk loses its power, too.
+// crashArchive crashes the archive's writer along with its member. If cut is true, the archive's disk
+// loses power, too.
 func (h *host) crashArchive(cut bool) {
 	if h.archive == nil {
 		return
@@ -226,7 +227,8 @@ func (h *host) crashArchive(cut bool) {
 	h.archive.disk.Inject(h.archive.fault)
 }
 
-// archivesComplete reports whether all archives have all entries.
+// archivesComplete reports whether the archive of every running member has a base and has reached the
+// last entry. Unfinished archives are exempt.
 func (c *Cluster) archivesComplete() bool {
 	for _, h := range c.hosts {
 		if h.archive != nil && h.up && !h.unfinished() && (h.archive.Last() != c.model.Index || !h.archive.HasBase()) {
@@ -236,8 +238,8 @@ func (c *Cluster) archivesComplete() bool {
 	return true
 }
 
-// unfinished reports whether the last entry came with a snapshot. The archive learns of the gap with the next
-// entry.
+// unfinished reports whether the archive lacks the last entry because the member received it in a
+// snapshot. The archive detects the gap only when the next entry arrives.
 func (h *host) unfinished() bool {
 	n := len(h.archive.missing)
 	return n > 0 && h.archive.missing[n-1][1] == h.c.model.Index && h.archive.Last() < h.c.model.Index

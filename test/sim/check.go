@@ -115,8 +115,8 @@ func (c *Cluster) checkStatus(h *host) {
 	}
 }
 
-// checkSend compares a message with the disk of its sender. Nothing that carries a term is sent
-// before that term is on disk, and no vote before that vote.
+// checkSend checks a message against the disk of its sender. The message's term must be on disk before
+// it is sent, and so must the vote that it casts. Pre-votes and their responses are exempt.
 func (c *Cluster) checkSend(h *host, m *raftpb.Message) {
 	var vote uint64
 	switch m.GetType() {
@@ -157,8 +157,8 @@ func (c *Cluster) durable(h *host) (standing, error) {
 	return standing{r.HardState.GetTerm(), r.HardState.GetVote()}, log.Close()
 }
 
-// checkAnswer checks an answer: it must include everything that was acknowledged before the
-// request, and match the model.
+// checkAnswer checks that an answer matches the model. Unless it is for a serializable read, it must
+// also include everything that was acknowledged before the request.
 func (c *Cluster) checkAnswer(h *host, op *operation) {
 	a := op.answer
 	if op.ask.kind != stale && a.revision != 0 && a.revision < op.atLeast {

@@ -125,7 +125,7 @@ type Cluster struct {
 	values       int // counter that makes each written value unique
 	stamps       int64
 	calls        int    // the number of unanswered calls
-	acknowledged int64  // the newest revision in any answer
+	acknowledged int64  // the newest revision in any answer, except to serializable reads
 	ruled        uint64 // the last entry with an acknowledged change of users
 
 	trace io.Writer
@@ -413,7 +413,7 @@ func (c *Cluster) state() string {
 	return s
 }
 
-// fail ends the run. The first error counts.
+// fail ends the run. Only the first error is kept.
 func (c *Cluster) fail(err error) {
 	if c.err == nil {
 		c.err = err
@@ -443,8 +443,8 @@ func (c *Cluster) say(format string, args ...any) {
 // tell writes a line to the trace without adding it to the hash.
 func (c *Cluster) tell(format string, args ...any) { c.write(fmt.Sprintf(format, args...)) }
 
-// because writes an error to the trace only. It may name a file of the storage engine, and the numbers of these files depend on
-// the engine's goroutines.
+// because writes an error to the trace without adding it to the hash. The error may name a file of the
+// storage engine, and file numbers depend on the timing of the engine's goroutines.
 func (c *Cluster) because(err error) { c.tell("because: %v", err) }
 
 func (c *Cluster) write(line string) {

@@ -245,7 +245,7 @@ func (c *Cluster) distance(h *host) (func(), bool) {
 	return func() { h.far-- }, true
 }
 
-// slowDisk makes syncs of the log take up to seconds.
+// slowDisk makes syncs of the log take up to three seconds.
 func (c *Cluster) slowDisk(h *host) (func(), bool) {
 	h.slow++
 	return func() { h.slow-- }, true
@@ -277,8 +277,8 @@ func (c *Cluster) failingFlush(h *host) (func(), bool) {
 	return h.repair(), true
 }
 
-// fullDisk lets a few more writes to the log succeed and fails the rest, which ends the member.
-// It does not count bytes, because the engine deletes old files at nondeterministic times.
+// fullDisk lets up to 19 more writes to the log succeed and fails the rest, which ends the member. It
+// does not count bytes, because the engine deletes old files at nondeterministic times.
 func (c *Cluster) fullDisk(h *host) (func(), bool) {
 	if !h.up || h.damaged != "" {
 		return nil, false
@@ -297,8 +297,8 @@ func (c *Cluster) fullDisk(h *host) (func(), bool) {
 	return h.repair(), true
 }
 
-// repair returns the function that ends a fault of the disk. After an error a log must not be
-// used any more, so that function kills a member that still runs.
+// repair returns the function that ends a disk fault. A log must not be used after an error, so if the
+// member is still running, the function kills it and starts it again a second later.
 func (h *host) repair() func() {
 	life := h.life
 	return func() {

@@ -268,8 +268,8 @@ func (s *content) revoke(q question) (*content, answer) {
 	return &next, answer{revision: next.revision}
 }
 
-// old returns the answer to a read of an old revision. Its records were compared with the model
-// when it arrived.
+// old returns the answer to a read of an old revision, without records. checkAnswer has already
+// compared the records with the model.
 func (s *content) old(q question) answer {
 	a := answer{revision: s.revision}
 	switch {

@@ -17,9 +17,9 @@ import (
 	"etcd.alt/test/sim/policy"
 )
 
-// host is a machine with a disk, with or without a running member. All events of the member go
-// through in, now or after. So they are held while the member is paused, and an event never
-// reaches a later life of the member.
+// host is a machine with a disk, with or without a running member. All events of the member go through
+// the methods in, now and after. These hold events back while the member is paused, and never deliver
+// an event to a later life of the member.
 type host struct {
 	c     *Cluster
 	id    uint64
@@ -90,7 +90,7 @@ func (h *host) in(life uint64, do func()) {
 	}
 }
 
-// pause suspends the member. resume continues it, with the events that have gathered.
+// pause suspends the member. resume continues it, and runs the events that were held back.
 func (h *host) pause() { h.paused++ }
 
 func (h *host) resume() {
@@ -247,7 +247,7 @@ func (h *host) endOn(image *disk.FS) {
 	h.disk.Inject(nil)
 	h.up = false
 	h.life++
-	// Errors on it do not matter, and no last flush is needed.
+	// Errors on the old disk do not matter, and no last flush is needed.
 	_ = h.core.Finish(true)
 	if !h.broken {
 		_ = h.data.Store().Retire()
@@ -308,8 +308,9 @@ func (h *host) flush() {
 	h.after(h.flushPause(), h.flush)
 }
 
-// mostTables is the number of flushes before a compaction. The engine would compact by itself
-// at nondeterministic times. It stalls writes at two dozen tables.
+// mostTables is the number of flushes after which the simulator compacts the store. Automatic
+// compactions are disabled, because they would run at nondeterministic times. Without any compaction
+// the engine would stall writes at two dozen tables.
 const mostTables = 10
 
 // writeDown flushes the store, and compacts it from time to time. It does not compact on a
@@ -336,7 +337,7 @@ func failLog(what disk.Op, err error) func(disk.Op, string) error {
 	return failFiles(what, ".wal", err)
 }
 
-// failFiles returns a function that makes calls fail on files with part in their path.
+// failFiles returns a function that makes calls of one kind fail on files whose path contains part.
 func failFiles(what disk.Op, part string, err error) func(disk.Op, string) error {
 	return func(op disk.Op, path string) error {
 		if op == what && strings.Contains(path, part) {

@@ -12,7 +12,8 @@ type attendance struct {
 	meantime bool // another event happens during CatchUp
 }
 
-// drawInbox returns a random limit for the inbox, which is small for some members.
+// drawInbox returns a random limit for a hub's inbox: a small one in a third of the cases, otherwise 0
+// for the default.
 func (c *Cluster) drawInbox() int {
 	if c.dice.IntN(3) == 0 {
 		return 300 + c.dice.IntN(4000)
@@ -67,7 +68,8 @@ func (h *host) catchUp() {
 	})
 }
 
-// meanwhile is called when CatchUp holds no lock. It runs another event at that moment.
+// meanwhile is called when CatchUp holds no lock. One time in three it runs other work of the hub at
+// that point, as a concurrent goroutine might.
 func (h *host) meanwhile() {
 	dice := h.c.dice
 	if !h.attend.catching || h.attend.meantime || dice.IntN(3) > 0 {

@@ -122,8 +122,8 @@ func (l *listener) call() {
 	}
 }
 
-// find returns a random member that answers, nil for none. Sometimes it is the one that lags
-// most.
+// find returns a running member for the listener, or nil if the random choice is not serving. Half the
+// time it returns the serving member that lags most.
 func (l *listener) find() (h *host) {
 	c := l.c
 	if one := c.hosts[c.dice.IntN(len(c.hosts))]; one.answers() {
@@ -141,8 +141,8 @@ func (l *listener) find() (h *host) {
 
 func (h *host) answers() bool { return h.up && h.served && h.paused == 0 }
 
-// hangUp disconnects the listener. Some messages under way may still arrive. The member notices
-// it late.
+// hangUp disconnects the listener. Some messages in flight may still arrive. The member notices the
+// disconnection only after a delay.
 func (l *listener) hangUp() {
 	n := l.stream
 	n.hear(l.c.dice.IntN(len(n.queue) + 1))
@@ -281,8 +281,8 @@ func (l *listener) ask() {
 	})
 }
 
-// close makes a listener request progress at the end. It does so only with a live watch,
-// because otherwise there may be no response.
+// close sends the listener's final progress request, at the end of a run. It does so only if the
+// listener has a live watch, because otherwise there may be no response.
 func (l *listener) close() {
 	n, newest := l.stream, l.c.model.Revision
 	if l.asked == newest || n.revision() < newest || len(n.requests)+len(n.creating) > 0 {
@@ -328,8 +328,8 @@ func (l *listener) heardAll() bool {
 	return waits || !living || l.all >= m.Revision
 }
 
-// lose removes a watch that the member has cancelled or refused. Without watches, the stream
-// gets no progress response.
+// lose removes a watch that the member has cancelled or refused. It also forgets the final progress
+// request, because a stream without watches gets no response to it.
 func (l *listener) lose(w *watching) {
 	l.asked = 0
 	l.watches = slices.DeleteFunc(l.watches, func(o *watching) bool { return o == w })

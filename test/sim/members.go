@@ -119,8 +119,8 @@ func (w *changing) Done(_ any, err error) {
 	}
 }
 
-// switchOff usually shuts down the host of a removed member soon after the removal is
-// acknowledged. Often another machine loses its power at the same time.
+// switchOff is called when the removal of a member is acknowledged. Two times in three it shuts down
+// the member's host soon afterwards. Another machine then often loses power at the same time.
 func (c *Cluster) switchOff(h *host) {
 	soon := 5 * time.Millisecond
 	if c.rng.IntN(2) == 0 {
@@ -145,8 +145,8 @@ func (c *Cluster) switchOff(h *host) {
 	})
 }
 
-// follow adopts the membership that a member has published. It is called if no member has
-// applied more. New members get a host.
+// follow adopts the membership that h has published, and creates hosts for new members. It is called
+// only if no member has applied more entries than h.
 func (c *Cluster) follow(h *host) {
 	now := h.machine.View().Members
 	if s := fmt.Sprint(now.ConfState()); s != c.membership {
@@ -182,7 +182,7 @@ func (h *host) hasRemoved(id uint64) bool {
 	return h.up && h.paused == 0 && h.machine.View().Members.IsRemoved(id)
 }
 
-// leave removes the host of a removed member.
+// leave shuts down the host of a removed member for good.
 func (c *Cluster) leave(h *host) {
 	c.say("host %d is gone", h.id)
 	if h.up {

@@ -52,7 +52,7 @@ func (n *network) send(from *host, m *raftpb.Message) {
 		return
 	}
 	copies := 1
-	// A stream would never duplicate a proposal, which would be logged twice.
+	// Proposals are never duplicated: a real stream would not do that, and they would be logged twice.
 	if (n.foul > 0 || n.far(l)) && m.GetType() != raftpb.MsgProp && rng.IntN(doubleOdds) == 0 {
 		copies = 2
 	}
@@ -111,7 +111,8 @@ func (n *network) hand(to *host, data []byte) {
 	})
 }
 
-// lose drops a message. Its stream is lost, too, which the sender notices early, late or never.
+// lose drops a message, as if its stream had broken. Half the time the sender notices within 200 ms;
+// otherwise it never does.
 func (n *network) lose(l link, m *raftpb.Message) {
 	n.c.out.Lost++
 	n.c.note(noteLose, l.from, l.to, uint64(m.GetType()), m.GetTerm(), m.GetIndex())

@@ -29,7 +29,7 @@ const (
 	renew      // renews a lease in the leader's memory
 )
 
-// reads reports whether requests of this kind are not in the log.
+// reads reports whether requests of this kind bypass the log. This includes renewals.
 func (k kind) reads() bool { return k >= get }
 
 // question is a request of a client, in a form that fits in a line of the trace.

@@ -42,7 +42,8 @@ func (h *host) write() {
 	})
 }
 
-// sync runs a sync of the log. Afterwards the clock has advanced by its duration.
+// sync runs a sync of the log, and then clears lag, so that the member sees its clock advance by the
+// duration of the sync.
 func (h *host) sync(sync func() error) error {
 	err := sync()
 	h.lag = 0

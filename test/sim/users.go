@@ -13,9 +13,9 @@ import (
 	"etcd.alt/test/sim/policy"
 )
 
-// In clusters with users, each client has a user, and extra clients, the rulers, change users
-// and roles all the time. The random numbers for this are separate, so that the other seeds do
-// not depend on it.
+// In clusters with users, each client has a user, and extra clients, the rulers, change users and
+// roles all the time. They draw from a separate random source, so that seeds without users are not
+// affected.
 
 // hasUsers reports whether the cluster of a seed has users: 4 to 7, 12 to 15, and so on.
 func hasUsers(seed uint64) bool { return seed/4%2 == 1 }

@@ -98,8 +98,8 @@ func (c *Cluster) checkVerdict(h *host, op *operation, err error) {
 	}
 }
 
-// checkRead compares the access check of a read with the policy in its view. The view must not
-// be older than earlier answers.
+// checkRead compares the access check of a read with the policy in its view. Unless the read is
+// serializable, the view must not be older than earlier answers.
 func (c *Cluster) checkRead(h *host, v *machine.View, op *operation, err error) {
 	users := c.model.usersAt(v.Applied)
 	r := &etcdserverpb.InternalRaftRequest{Range: op.ask.rangeRequest()}

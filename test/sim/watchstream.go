@@ -126,8 +126,8 @@ func (n *watchStream) take(messages []byte, count int) {
 // prefix is the length of gRPC's prefix before each message.
 const prefix = 5
 
-// checkAsked checks a requested progress response: there must be a request, and its revision
-// must not be lower than the member's at the time of the request.
+// checkAsked checks a stream-wide progress response. The listener must have requested it, and the
+// response's revision must be at least the member's revision at the time of the request.
 func (n *watchStream) checkAsked(m *etcdserverpb.WatchResponse) {
 	if m.WatchId != -1 || m.Created {
 		return

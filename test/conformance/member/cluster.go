@@ -25,8 +25,8 @@ func Cluster(kind Kind, n int) ([]*Member, error) {
 	return nil, last
 }
 
-// cluster makes one attempt to start a cluster. The caller must also close the members that it
-// returns with an error.
+// cluster makes one attempt to start a cluster. The caller must close the returned members even if err
+// is not nil.
 func cluster(kind Kind, n int) (members []*Member, err error) {
 	peers := map[string]string{}
 	for i := range n {
@@ -49,8 +49,8 @@ func cluster(kind Kind, n int) (members []*Member, err error) {
 	return members, Up(members...)
 }
 
-// Up starts stopped members with their data, and returns when all serve. Members of a cluster
-// need each other for that.
+// Up starts stopped members with their data, and returns when all serve. It launches all of them
+// before it waits, because a member of a cluster cannot serve alone.
 func Up(members ...*Member) error {
 	for _, m := range members {
 		if err := m.launch(); err != nil {

@@ -17,8 +17,8 @@ type Kind struct {
 	through string
 }
 
-// OverTLS returns the kind with TLS for clients. flags has the necessary flags. dial has the
-// TLS settings with which this package checks whether the member serves.
+// OverTLS returns a copy of k that serves clients over TLS. flags are the member's TLS flags. dial is
+// the TLS configuration with which this package connects to the member.
 func (k Kind) OverTLS(dial *tls.Config, flags ...string) Kind {
 	plain := k.args
 	k.dial = dial

@@ -27,8 +27,8 @@ const (
 	readyWithin = 2 * time.Minute
 	stopWithin  = time.Minute
 	askPause    = 5 * time.Millisecond
-	// portTries is the number of attempts to start if another process takes a port that was
-	// free a moment ago.
+	// portTries limits the attempts to start a member. A start is retried only if another process has
+	// taken a port that was free a moment before.
 	portTries = 5
 	logTail   = 4 << 10
 )
@@ -126,7 +126,7 @@ func (m *Member) launch() (err error) {
 	return m.launchProxy()
 }
 
-// serves returns when the process serves.
+// serves waits until the member serves. Its error includes the end of the member's log.
 func (m *Member) serves() error {
 	if err := m.ready(); err != nil {
 		return fmt.Errorf("member: %s does not serve: %w; its log ends:\n%s", m.kind.Name, err, m.Log())
@@ -134,8 +134,8 @@ func (m *Member) serves() error {
 	return nil
 }
 
-// ready waits until a get is answered; an error because of a missing user also counts. It repeats the get while the answer is
-// Unavailable. A proxy answers so for a moment after a restart of its member.
+// ready waits until the member answers a get; ErrUserEmpty counts as an answer. It retries while the
+// status is Unavailable, which a proxy returns for a moment after its member has restarted.
 func (m *Member) ready() error {
 	conn, err := m.Dial()
 	if err != nil {
@@ -165,7 +165,7 @@ func (m *Member) ready() error {
 	}
 }
 
-// Dial returns a raw connection, without retries and without a limit for received messages.
+// Dial returns a raw gRPC connection that does not retry calls and allows messages of up to 1 GiB.
 func (m *Member) Dial() (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+m.Address(),
 		grpc.WithTransportCredentials(m.transport()),
@@ -229,8 +229,8 @@ func (m *Member) Log() string {
 	return string(text[max(0, len(text)-logTail):])
 }
 
-// process is a child that dies with its parent. exited is closed when it has ended; err may be
-// read then.
+// process is a child process that dies with its parent. exited is closed when the child has ended; err
+// is valid only after that.
 type process struct {
 	cmd    *exec.Cmd
 	exited chan struct{}

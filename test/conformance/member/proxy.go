@@ -16,8 +16,8 @@ const (
 // Through returns the proxy that the tests run through: the value of CONFORMANCE_THROUGH, "" for none.
 func Through() string { return os.Getenv("CONFORMANCE_THROUGH") }
 
-// launchProxy starts the proxy of a member that needs one, unless it is already running. It keeps
-// running while the member is stopped and started again.
+// launchProxy starts the member's proxy, if it needs one and the proxy is not running yet. The proxy
+// keeps running across restarts of the member.
 func (m *Member) launchProxy() (err error) {
 	if m.kind.through == "" || m.proxy != nil {
 		return nil

@@ -85,9 +85,9 @@ func allowed() []difference {
 	}
 }
 
-// settleTies sorts keys with equal sort values by key, if a range is sorted by another target.
-// If a limit cuts through such keys, either side may return any of them, as long as they belong
-// to the range.
+// settleTies handles ranges that are sorted by a target other than the key: it orders tied records by
+// key. If a limit cuts through a tie, either side may return any of the tied records, as long as they
+// belong to the range.
 func settleTies(c *circumstances, ours, theirs *Answer) bool {
 	if ours.failed() || theirs.failed() {
 		return false

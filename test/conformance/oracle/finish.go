@@ -10,8 +10,8 @@ const (
 	betweenFinal     = 60 // operations before each final compaction
 )
 
-// Finish ends a walk with general checks: all keys at revisions of the whole remaining history,
-// the hashes there, and the same after each of some compactions.
+// Finish ends a walk with general checks. It compares all keys and the hash at revisions spread over
+// the remaining history, and repeats this after each of finalCompactions compactions.
 func (g *Generator) Finish(do func(Operation) error) error {
 	g.waits = true
 	for g.sweeping > 0 || len(g.queue) > 0 {
@@ -50,7 +50,8 @@ func (g *Generator) Finish(do func(Operation) error) error {
 	return nil
 }
 
-// survey reads revisions from just above the compaction to the present one.
+// survey requests all keys and the hash at finalHashes evenly spaced revisions, from just above the
+// compacted revision to the current one.
 func (g *Generator) survey(do func(Operation) error) error {
 	low, now := max(1, g.state.compacted+1), g.state.revision
 	if low > now {

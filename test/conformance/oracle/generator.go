@@ -38,8 +38,8 @@ func newGenerator(seed uint64, can capabilities, s *state, restarts int) *Genera
 	return &Generator{rng: rand.New(rand.NewPCG(seed, 0)), can: can, state: s, keys: keys(), values: values(), restarts: restarts}
 }
 
-// keys returns the used keys. There are few, so that operations concern the same ones. They
-// share prefixes, and include the lowest possible key and keys of 0xff bytes.
+// keys returns the keys that operations use. There are few, so that operations often touch the same
+// key. They share prefixes, and include the lowest possible key and keys of 0xff bytes.
 func keys() []string {
 	k := []string{"\x00", "\x00\x00", "a", "a\x00", "a\xff", "b", "b/", "z", "\xfe", "\xff", "\xff\x00", "\xff\xff"}
 	for _, dir := range []string{"a/", "b/", "c/"} {
@@ -50,7 +50,7 @@ func keys() []string {
 	return k
 }
 
-// values returns the used values. There are few, so that sorting by value has ties.
+// values returns the values that operations use. There are few, so that sorting by value has ties.
 func values() []string {
 	return []string{"", "\x00", "a", "b", "ba", "c", "value", "\xff\xfe", "a value of some length", strings.Repeat("x", 2000)}
 }
@@ -183,7 +183,7 @@ func (g *Generator) rangeKeys(kind rangeKind) *pb.RangeRequest {
 	return r
 }
 
-// bound returns a revision for a filter, most often near those of living keys.
+// bound returns a revision for a range filter, usually one of the last 200.
 func (g *Generator) bound() int64 {
 	if g.chance(10) {
 		return pick(g, -1, 1, g.state.revision, g.state.revision+1, math.MaxInt64, math.MinInt64)
@@ -191,8 +191,9 @@ func (g *Generator) bound() int64 {
 	return max(0, g.state.revision-g.rng.Int64N(200))
 }
 
-// readRevision returns the current revision in half of all cases, otherwise a past, future or
-// negative one, or one at or below the compaction.
+// readRevision returns the revision for a read. A little over half the time it is 0, the latest.
+// Otherwise it is a past, current, future or negative revision, or one at or below the compacted
+// revision.
 func (g *Generator) readRevision() int64 {
 	now, compacted := g.state.revision, g.state.compacted
 	switch n := g.rng.IntN(100); {
@@ -284,8 +285,8 @@ func (g *Generator) lease() Operation {
 	return Operation{&pb.LeaseRevokeRequest{ID: g.leaseID()}}
 }
 
-// compaction first requests the hash of its revision, because the cached hash must be the same
-// afterwards.
+// compaction returns a compaction with HashKV requests around it. The hash at the compaction's
+// revision is requested first, because the cached hash must be the same afterwards.
 func (g *Generator) compaction() []Operation {
 	now, compacted := g.state.revision, g.state.compacted
 	r := &pb.CompactionRequest{Revision: now - g.rng.Int64N(200), Physical: g.waits || g.chance(85)}
@@ -318,8 +319,8 @@ func (g *Generator) compaction() []Operation {
 	return ops
 }
 
-// swept returns a physical compaction, which waits for the one in the background. If there is
-// no revision to compact, it returns a put first.
+// swept returns a physical compaction, which waits for the one in the background. If there is no
+// revision to compact, it returns a put instead, and the compaction follows as the next operation.
 func (g *Generator) swept() Operation {
 	if g.state.revision <= g.state.compacted {
 		g.sweeping = 1 // there must be a revision to compact

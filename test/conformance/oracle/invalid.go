@@ -110,7 +110,7 @@ func (g *Generator) duplicate() *pb.TxnRequest {
 	return r
 }
 
-// large returns a request above the limit of a request or of a message.
+// large returns a request that exceeds the size limit of a request, or that of a gRPC message.
 func (g *Generator) large() Operation {
 	value := bytes.Repeat([]byte{'v'}, pick(g, 1_600_000, 2_200_000))
 	put := &pb.PutRequest{Key: g.key(), Value: value}

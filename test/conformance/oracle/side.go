@@ -117,8 +117,8 @@ type identity struct {
 	termMayRise           bool
 }
 
-// mask replaces the identity in every header of a message by values that are the same for both
-// sides. Fields that are not set stay so.
+// mask replaces the identity in every header of a message with values that are the same for both
+// sides. Fields that are zero stay zero.
 func (id *identity) mask(m protoreflect.Message) error {
 	if h, ok := m.Interface().(*pb.ResponseHeader); ok {
 		return id.maskHeader(h)

@@ -36,8 +36,7 @@ type state struct {
 	compacted int64
 	// seen has the last known record of each key.
 	seen map[string]*mvccpb.KeyValue
-	// hashes has 3.4's answers of HashKV by revision, as long as the revision is above the
-	// compaction.
+	// hashes has 3.4's answers to HashKV since the last compaction, by revision.
 	hashes map[int64]*pb.HashKVResponse
 	// atCompaction has the hashes of compacted revisions from before their compactions, if they
 	// were requested since the last start of the tested member.

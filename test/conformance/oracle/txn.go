@@ -9,7 +9,7 @@ import (
 // mostNested is the maximal depth of nested transactions.
 const mostNested = 3
 
-// txnPlan has the choices for a transaction and all that are nested in it.
+// txnPlan has the choices for a transaction and the transactions nested in it.
 type txnPlan struct {
 	// readOnly: only ranges.
 	readOnly bool
@@ -83,7 +83,8 @@ func (g *Generator) op(p *txnPlan) *pb.RequestOp {
 	return deleteOp(r)
 }
 
-// unwritten returns key, or another one that this transaction does not use yet.
+// unwritten returns key, or another key if the transaction already writes that one. After 20 tries it
+// accepts a duplicate.
 func (g *Generator) unwritten(p *txnPlan, key []byte) []byte {
 	for range 20 {
 		if !p.written[string(key)] {

@@ -44,8 +44,9 @@ func (s *session) Close() {
 	s.end()
 }
 
-// write writes the fencing token to a key if the comparison turn holds. The token is the
-// creation revision in turn. write returns false only if the comparison is known to have failed.
+// write writes the fencing token to key, guarded by the comparison in turn. The token is the creation
+// revision that this comparison expects. write returns false only if the comparison is known to have
+// failed.
 func (s *session) write(ctx context.Context, turn clientv3.Cmp, key string) bool {
 	token := turn.GetCompare().GetCreateRevision()
 	res, err := s.c.Txn(ctx).If(turn).Then(clientv3.OpPut(key, fmt.Sprint(token))).Commit()

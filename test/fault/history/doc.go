@@ -12,7 +12,7 @@
 //   - no revision has two writes, no write has two revisions, and no refused write has
 //     any;
 //   - each answer is correct for its revision, according to a simple model. A lost write
-//     would leave a gap in the versions of its key, and an unknown one would add a step;
+//     would leave a gap in the versions of its key, and an unrecorded one would add a version;
 //   - a call that begins after an answer gets at least the revision of that answer;
 //   - serializable reads may be old, but their revisions do not decrease within one life
 //     of a member;

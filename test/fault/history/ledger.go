@@ -95,7 +95,8 @@ func (l *Ledger) claim(c Change) *Op {
 	if len(waiting) == 0 {
 		return nil
 	}
-	// Any of them may be the right one. If one fits, the one with the earliest call does.
+	// Any of the pending deletes may have caused the change. If one of them fits the history, so does the
+	// one that was called first.
 	l.deletes[c.Key] = waiting[1:]
 	return waiting[0]
 }

@@ -51,8 +51,9 @@ func (t Tally) String() string {
 		t.Leases, t.Renewals, t.Longest.Round(time.Millisecond), t.Promised, t.Ended, t.LastAfter.Round(time.Millisecond))
 }
 
-// Judge checks leases. From calm on there are no faults. A lease may exist for its TTL plus
-// late after its last possible renewal, or after calm if that is later.
+// Judge checks leases. calm is the time at which the faults ended, and late is the permitted delay of
+// an expiry. A lease must be gone TTL+late after its last possible renewal, or after calm if that is
+// later.
 func Judge(leases []*Lease, calm int64, late time.Duration) (Tally, error) {
 	t := Tally{Leases: len(leases)}
 	for _, l := range leases {

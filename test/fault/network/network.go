@@ -61,8 +61,8 @@ func Listen(n int) (*Network, error) {
 // Door returns the address of member i for the others: host:port.
 func (n *Network) Door(i int) string { return n.doors[i].Addr().String() }
 
-// Serve starts forwarding to the members: one Host for each door. It returns at once, and may
-// be called once.
+// Serve starts forwarding to the members; hosts has one Host for each door. It returns at once, and
+// must be called only once.
 func (n *Network) Serve(hosts []Host) {
 	n.mu.Lock()
 	n.mu.hosts = slices.Clone(hosts)

@@ -39,8 +39,8 @@ func (c *Contest) Run(ctx context.Context, open func(context.Context) (Session, 
 	}
 }
 
-// session uses a session until its lease is lost. After a failed call the session remains in
-// use, and must not block others.
+// session takes turns with s until its lease is lost or stalled. After a failed call s stays in use,
+// and the failed call must not leave other contestants blocked.
 func (c *Contest) session(ctx context.Context, s Session, rng *rand.Rand, tell func(Turn)) {
 	for ctx.Err() == nil {
 		select {
@@ -73,8 +73,8 @@ func (c *Contest) session(ctx context.Context, s Session, rng *rand.Rand, tell f
 	}
 }
 
-// write writes the guarded key a few times, and reports whether it was always the session's
-// turn.
+// write writes the guarded key WritesOfATurn times, sometimes after a Proclaim. It returns false as
+// soon as a call shows that the session has lost its turn.
 func (c *Contest) write(ctx context.Context, s Session, rng *rand.Rand) bool {
 	if rng.IntN(ProclaimsOneIn) == 0 {
 		speaking, cancel := context.WithTimeout(ctx, WriteWithin)

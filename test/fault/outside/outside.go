@@ -46,9 +46,9 @@ type Lease struct {
 	Key     string
 }
 
-// Contest describes a series of sessions. Each enters a queue repeatedly. Whenever it is its
-// turn, it writes its fencing token to Guarded a few times, on the condition that it is still
-// its turn.
+// Contest describes a series of sessions. Each session enters a queue repeatedly. In each of its turns
+// it writes its fencing token to Guarded WritesOfATurn times, on the condition that it still has the
+// turn.
 type Contest struct {
 	// Election means that Name is the name of an election; otherwise it names a lock.
 	Election      bool
@@ -67,16 +67,16 @@ const (
 	WriteWithin    = time.Second
 	PausesBelow    = 20 * time.Millisecond // between writes
 	ProclaimsOneIn = 2                     // in an election: proclaims a value in one of this many turns
-	// In one of StallsOneIn turns the session is not renewed any more. Its owner writes within
-	// StallsBelow, when another session may have the turn.
+	// In one of StallsOneIn turns the session stops renewing its lease. It then pauses for less than
+	// StallsBelow before it writes; by then another session may have the turn.
 	StallsOneIn = 10
 	StallsBelow = 5 * time.Second
 )
 
 // Turn reports an event of a contestant.
 type Turn struct {
-	// Lost means that a write was refused because it was not its turn any more. Otherwise its
-	// turn has begun.
+	// Lost means that a write was refused because the contestant no longer had the turn. If Lost is false,
+	// the contestant's turn has begun.
 	Lost bool
 }
 
@@ -92,7 +92,7 @@ type Event struct {
 // Reply is the result of a request.
 type Reply struct {
 	ID int64
-	// Op has the answer. Its values are unchanged.
+	// Op has the answer. The values in Op.Found are exactly as the member returned them.
 	Op history.Op
 	// Code and Text are the status of a failed operation. Code is 0 if it was answered.
 	Code int

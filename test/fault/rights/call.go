@@ -20,7 +20,7 @@ type Span struct {
 // Open returns a span that is about to be requested.
 func Open(now int64) Span { return Span{Asked: now, Given: Never, Taken: Never, Gone: Never} }
 
-// must reports whether it is certainly valid during the whole time between two moments.
+// must reports whether the permission or password is certainly valid throughout [from, to].
 func (s *Span) must(from, to int64) bool { return s.Given <= from && to <= s.Taken }
 
 // Right is a permission of a user under a prefix.

@@ -10,7 +10,7 @@
 // The checks are:
 //
 //   - No call was answered if its permission or password was certainly invalid when it was
-//     sent. For a write, this holds for the time that follows from its revision. A
+//     sent. A write is checked against the time interval that its revision implies. A
 //     serializable read may use an older state, because its member may lag.
 //   - No refused write was executed, and none that was never sent. None was executed
 //     twice, and no acknowledged write is missing.

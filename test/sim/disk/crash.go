@@ -41,7 +41,8 @@ type KeepAll struct{}
 func (KeepAll) Names(_ string, n int) int          { return n }
 func (KeepAll) Writes(_ string, w []Write) []Write { return w }
 
-// KeepBytes keeps the first N bytes of each file's unsynced writes, in the order in which they were written, and all names.
+// KeepBytes keeps all names, and the first N bytes of each file's unsynced writes, in the order in
+// which they were written.
 type KeepBytes struct{ N int64 }
 
 func (KeepBytes) Names(_ string, n int) int { return n }
@@ -59,8 +60,8 @@ func (k KeepBytes) Writes(_ string, unsynced []Write) []Write {
 
 // Random makes random choices from a seed. For each file it loses all, keeps all, keeps a
 // prefix cut at any byte, or keeps each sector of each write with even odds. For each directory
-// it keeps any number of changes. The choices for a file depend only on the seed, its path and
-// its own writes, not on other files.
+// it keeps a random prefix of the changes. The choices for a file depend only on the seed, its
+// path and its own writes, not on other files.
 func Random(seed uint64) Crash { return random(seed) }
 
 type random uint64
@@ -109,7 +110,7 @@ func Sectors(w Write) []Write {
 	return parts
 }
 
-// CrashImage returns the disk after a power cut now. The FS itself is not changed.
+// CrashImage returns the disk as a power cut at this moment would leave it. The FS itself is not changed.
 func (fs *FS) CrashImage(c Crash) *FS {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -125,8 +126,8 @@ func (fs *FS) CrashImage(c Crash) *FS {
 	return image
 }
 
-// KillImage returns the disk for the next process if this one is killed now. All written data
-// can be read, and is as durable as before, because the machine continues to run. Locks are
+// KillImage returns the disk that the next process would find if this one were killed now. The machine
+// keeps running, so all written data is readable, but unsynced data is still not durable. Locks are
 // released. The FS itself is not changed.
 func (fs *FS) KillImage() *FS {
 	fs.mu.Lock()

@@ -25,8 +25,8 @@ type State struct {
 	every []string
 }
 
-// User is a user: the roles, whether it has no password, and the auth revisions of its creation
-// and of its password.
+// User has a user's roles. Made is the auth revision at which the user was created, and Changed the
+// one at which the password was last set.
 type User struct {
 	Roles         map[string]bool
 	NoPassword    bool
@@ -369,7 +369,7 @@ func (s *State) change(r *etcdserverpb.InternalRaftRequest) (changed bool, err e
 	return true, nil
 }
 
-// Differs returns the difference between a view and this state; nil if there is none.
+// Differs returns an error that describes the first difference between a view and this state, or nil.
 func (s *State) Differs(v *auth.View) error {
 	if v.Enabled != s.Enabled || v.Revision != s.Revision {
 		return fmt.Errorf("enabled %v, auth revision %d, and must be %v, %d", v.Enabled, v.Revision, s.Enabled, s.Revision)
