@@ -19,7 +19,7 @@ var leasedCalls = map[string]func() message{
 	rangePath:                      func() message { return &etcdserverpb.RangeRequest{} },
 	"/etcdserverpb.KV/Put":         func() message { return &etcdserverpb.PutRequest{} },
 	"/etcdserverpb.KV/DeleteRange": func() message { return &etcdserverpb.DeleteRangeRequest{} },
-	"/etcdserverpb.KV/Txn":         func() message { return &etcdserverpb.TxnRequest{} },
+	txnPath:                        func() message { return &etcdserverpb.TxnRequest{} },
 }
 
 // leasingOverhead is the allowance, in bytes, for the leasing key comparisons that are added to a request.

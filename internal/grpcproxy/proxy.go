@@ -181,6 +181,7 @@ func (p *Proxy) SetEndpoints(texts []string) error {
 func (p *Proxy) methods() []rpc.Method {
 	inline := map[string]rpc.InlineHandler{
 		rangePath:      p.rangeKeys,
+		txnPath:        p.txn,
 		memberListPath: p.memberList,
 	}
 	stream := map[string]rpc.StreamHandler{
@@ -205,6 +206,7 @@ func (p *Proxy) methods() []rpc.Method {
 // The methods that have their own handlers instead of being relayed.
 const (
 	rangePath      = "/etcdserverpb.KV/Range"
+	txnPath        = "/etcdserverpb.KV/Txn"
 	memberListPath = "/etcdserverpb.Cluster/MemberList"
 	watchPath      = "/etcdserverpb.Watch/Watch"
 	keepAlivePath  = "/etcdserverpb.Lease/LeaseKeepAlive"

@@ -34,7 +34,7 @@ var quick = map[string]bool{
 	rangePath:                             true,
 	"/etcdserverpb.KV/Put":                true,
 	"/etcdserverpb.KV/DeleteRange":        true,
-	"/etcdserverpb.KV/Txn":                true,
+	txnPath:                               true,
 	"/etcdserverpb.Lease/LeaseGrant":      true,
 	"/etcdserverpb.Lease/LeaseRevoke":     true,
 	"/etcdserverpb.Lease/LeaseTimeToLive": true,

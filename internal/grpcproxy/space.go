@@ -34,7 +34,7 @@ func (p *Proxy) inward(path string, request []byte) ([]byte, error) {
 		return changed(request, &etcdserverpb.PutRequest{}, s.toPut)
 	case "/etcdserverpb.KV/DeleteRange":
 		return changed(request, &etcdserverpb.DeleteRangeRequest{}, s.toDelete)
-	case "/etcdserverpb.KV/Txn":
+	case txnPath:
 		return changed(request, &etcdserverpb.TxnRequest{}, s.toTxn)
 	case "/v3lockpb.Lock/Lock":
 		return changed(request, &lockpb.LockRequest{}, func(r *lockpb.LockRequest) { r.Name = s.inside(r.Name) })
@@ -69,7 +69,7 @@ func (p *Proxy) outward(path string, answer raw) (raw, error) {
 		out, err = changed(answer, &etcdserverpb.PutResponse{}, func(r *etcdserverpb.PutResponse) { s.strip(r.PrevKv) })
 	case "/etcdserverpb.KV/DeleteRange":
 		out, err = changed(answer, &etcdserverpb.DeleteRangeResponse{}, func(r *etcdserverpb.DeleteRangeResponse) { s.strip(r.PrevKvs...) })
-	case "/etcdserverpb.KV/Txn":
+	case txnPath:
 		out, err = changed(answer, &etcdserverpb.TxnResponse{}, s.fromTxn)
 	case "/etcdserverpb.Lease/LeaseTimeToLive":
 		out, err = changed(answer, &etcdserverpb.LeaseTimeToLiveResponse{}, s.fromLease)

@@ -1,4 +1,5 @@
-// Package pbwire encodes parts of protobuf messages by hand, for frequent responses.
+// Package pbwire encodes parts of protobuf messages by hand, for frequent responses. It also checks
+// the nesting of a transaction before it is decoded.
 package pbwire
 
 import "google.golang.org/protobuf/encoding/protowire"

@@ -1,8 +1,6 @@
 package service
 
 import (
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/mvcc"
@@ -164,48 +162,6 @@ func (w *writes) nest(t *etcdserverpb.TxnRequest) error {
 		w.deletes.AddAll(&branch.deletes)
 	}
 	return nil
-}
-
-// nestingWithin reports whether the transactions in an encoded TxnRequest are nested within the
-// depth limit given by most. It runs before the decoder, which follows a message to any depth.
-// Other defects of the message are left to the decoder.
-func nestingWithin(b []byte, most int) bool {
-	return eachField(b, func(field protowire.Number, op []byte) bool {
-		if field != 2 && field != 3 { // success, failure
-			return true
-		}
-		return eachField(op, func(field protowire.Number, txn []byte) bool {
-			return field != 4 || (most > 0 && nestingWithin(txn, most-1))
-		})
-	})
-}
-
-// eachField calls fn for the length-delimited fields of a message until fn returns false. It
-// returns false only in that case.
-func eachField(b []byte, fn func(field protowire.Number, value []byte) bool) bool {
-	for len(b) > 0 {
-		field, typ, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return true
-		}
-		b = b[n:]
-		if typ != protowire.BytesType {
-			if n = protowire.ConsumeFieldValue(field, typ, b); n < 0 {
-				return true
-			}
-			b = b[n:]
-			continue
-		}
-		value, n := protowire.ConsumeBytes(b)
-		if n < 0 {
-			return true
-		}
-		b = b[n:]
-		if !fn(field, value) {
-			return false
-		}
-	}
-	return true
 }
 
 // plainReads reports whether every operation of both branches is a range, so that the

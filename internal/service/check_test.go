@@ -72,24 +72,6 @@ func TestTxn_Checks(t *testing.T) {
 	}
 }
 
-func TestTxn_NestingIsLimitedBeforeDecoding(t *testing.T) {
-	deep := func(levels int) []byte {
-		txn := &pb.TxnRequest{}
-		for range levels {
-			txn = &pb.TxnRequest{Failure: ops(nested(txn))}
-		}
-		b, err := txn.MarshalVT()
-		require.NoError(t, err)
-		return b
-	}
-	require.True(t, nestingWithin(deep(0), 0))
-	require.False(t, nestingWithin(deep(1), 0))
-	require.True(t, nestingWithin(deep(5), 5))
-	require.False(t, nestingWithin(deep(6), 5))
-	require.False(t, nestingWithin(deep(5000), 128))
-	require.True(t, nestingWithin([]byte{0x12, 0xff, 0xff}, 0), "invalid messages are left to the decoder")
-}
-
 func TestReplicatedRequest_HasTheOriginalPayload(t *testing.T) {
 	put := &pb.PutRequest{Key: []byte("k"), Value: []byte("v"), PrevKv: true}
 	payload, err := put.MarshalVT()

@@ -256,8 +256,10 @@ const largeTxn = 64 << 10
 
 // txn serves KV.Txn.
 func (s *Service) txn(c *rpc.Call) {
-	if !nestingWithin(c.Payload(), s.c.MaxTxnOps) {
-		fail(c, errs.TooManyOps)
+	if err := pbwire.CheckNesting(c.Payload(), s.c.MaxTxnOps); errors.Is(err, errs.TooManyOps) {
+		fail(c, err)
+		return
+	} else if !decoded(c, err) {
 		return
 	}
 	if len(c.Payload()) <= largeTxn {

@@ -1,0 +1,26 @@
+package grpcproxy
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/errs"
+	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/server"
+)
+
+func TestTxn_NestingIsLimitedBeforeDecoding(t *testing.T) {
+	r := &rig{t: t}
+	_, proxy := startProxy(t, startMember(t, func(c *server.Config) { c.MaxTxnOps = 10 * mostNested }))
+	conn := r.dial(proxy)
+	send := func(levels int) error {
+		txn := &pb.TxnRequest{}
+		for range levels {
+			txn = &pb.TxnRequest{Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: txn}}}}
+		}
+		return conn.Invoke(t.Context(), txnPath, txn, &pb.TxnResponse{})
+	}
+	require.NoError(t, send(200))
+	require.ErrorContains(t, send(mostNested+1), errs.TooManyOps.Error())
+}
