@@ -1,6 +1,7 @@
 package concurrency
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -46,20 +47,21 @@ func (q *PriorityQueue) Enqueue(ctx context.Context, value string, priority uint
 // Dequeue removes the first item and returns its value. It blocks while the queue is empty. If the outcome
 // of the removal is unknown, the error states that the item may have been removed.
 func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
+	var failed error // of take; follow must neither retry it nor replace it with the error of ctx
 	err = q.s.follow(ctx, q.prefix, func(ctx context.Context) (bool, int64, error) {
 		for {
 			item, revision, err := q.first(ctx)
 			if err != nil || item == nil {
 				return false, revision, err
 			}
-			taken, err := q.take(ctx, item)
-			if err != nil || taken {
+			var taken bool
+			if taken, failed = q.take(ctx, item); taken || failed != nil {
 				value = string(item.Value)
-				return err == nil, 0, err
+				return true, 0, nil
 			}
 		}
 	})
-	return value, err
+	return value, cmp.Or(failed, err)
 }
 
 // first returns the first item. If the queue is empty, it returns nil and the revision of the read.
@@ -88,8 +90,8 @@ func (q *PriorityQueue) first(ctx context.Context) (item *client.KeyValue, revis
 func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken bool, err error) {
 	q.mu.Lock() // all calls of take share the mark
 	defer q.mu.Unlock()
-	if err := ctx.Err(); err != nil {
-		return false, err
+	if ctx.Err() != nil {
+		return false, context.Cause(ctx)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()

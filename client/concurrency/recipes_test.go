@@ -207,6 +207,27 @@ func TestQueue_EachItemIsDeliveredOnce(t *testing.T) {
 	}
 }
 
+// The member removes the item, but no answer arrives until the removal gives up.
+func TestQueue_ReportsAnItemThatMayBeLost(t *testing.T) {
+	t.Parallel()
+	h := &hook{}
+	q := concurrency.NewQueue(session(t, h.connect(t, open(t))), "jobs")
+	require.NoError(t, q.Enqueue(within(t), "first"))
+	require.NoError(t, q.Enqueue(within(t), "second"))
+	var lost atomic.Bool
+	h.set(func(ctx context.Context, method string, _ any, send func() error) error {
+		err := send()
+		if !strings.HasSuffix(method, "Txn") || lost.Swap(true) {
+			return err
+		}
+		<-ctx.Done()
+		return cut
+	})
+	item, err := q.Dequeue(within(t))
+	require.ErrorContains(t, err, "may have been removed")
+	require.Equal(t, "first", item)
+}
+
 func TestPriorityQueue_Order(t *testing.T) {
 	q := concurrency.NewPriorityQueue(session(t, connect(t, open(t))), "jobs")
 	for _, item := range []string{"5 a", "1 b", "65535 c", "5 d", "0 e", "1 f"} {
