@@ -129,14 +129,11 @@ func (k *Keeper) Compare(ctx context.Context, user, address string, lookup func(
 		fits, hash = false, k.dummy
 	}
 	same, err := k.compare(hash, []byte(password), k.pause(ctx))
-	if err != nil {
-		return false, err
-	}
-	same = same && fits
+	same = same && fits && err == nil
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.mu.queue.compared(address, !same)
-	return same, nil
+	w.address.refused = !same
+	return same, err
 }
 
 // A hash may have a higher cost than Options.Cost, up to these limits. A hash of cost 15 takes two
@@ -224,6 +221,7 @@ func (k *Keeper) enter(user, address string) (*waiter, error) {
 func (k *Keeper) release(w *waiter) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.mu.queue.end(w)
 	k.mu.running--
 	if w.suspect {
 		k.mu.suspects--

@@ -229,6 +229,39 @@ func TestKeeper_RefusedAddressUsesFewProcessorsBesideRequests(t *testing.T) {
 	}
 }
 
+// Each client of the flood waits for its answer or gives up, so the queue is empty at first.
+func TestKeeper_LimitsAFloodOfFewClients(t *testing.T) {
+	const takes = 50 * time.Millisecond
+	for _, patience := range []time.Duration{time.Hour, takes / 2} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSlow(t, Options{Parallel: 8}, takes)
+			ctx, stop := context.WithCancel(background)
+			var clients sync.WaitGroup
+			defer clients.Wait()
+			defer stop()
+			clients.Go(func() {
+				for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+					s.GiveWay()
+				}
+			})
+			for range 8 {
+				time.Sleep(time.Millisecond)
+				clients.Go(func() {
+					for ctx.Err() == nil {
+						call, cancel := context.WithTimeout(ctx, patience)
+						_, _ = s.Compare(call, "u", "a", of(someHash), "wrong")
+						cancel()
+					}
+				})
+			}
+			time.Sleep(10 * takes)
+			synctest.Wait()
+			_, running := held(s.Keeper)
+			require.Equal(t, 2, running, "patience %v", patience)
+		})
+	}
+}
+
 // A flood from one address, for any number of users, does not delay logins from others.
 func TestKeeper_FloodFromOneAddressDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

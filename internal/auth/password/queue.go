@@ -12,13 +12,14 @@ type queue struct {
 	clock     int                  // counts turns and new groups
 }
 
-// group counts the waiting calls with the same address, user, or both. It is never empty.
+// group counts the calls with the same address, user, or both. It is deleted with its last call.
 type group struct {
 	waiting int
 	turn    int // queue.clock when the group had its last turn, or was created
-	// refused is set for an address if its last comparison has failed. The flag is lost when no
-	// call from that address waits any more.
-	refused bool
+
+	// Only the groups of addresses use these fields.
+	running int  // calls that compute
+	refused bool // the last comparison has failed, or was cancelled
 }
 
 // waiter is a call that waits.
@@ -66,10 +67,10 @@ func join[K comparable](groups map[K]*group, key K, clock int) *group {
 	return g
 }
 
-// compared records the result of a comparison for the calls that wait from its address.
-func (q *queue) compared(from string, refused bool) {
-	if g := q.addresses[from]; g != nil {
-		g.refused = refused
+// end is called when a call that pop has returned stops computing.
+func (q *queue) end(w *waiter) {
+	if w.address.running--; w.address.running+w.address.waiting == 0 {
+		delete(q.addresses, w.from)
 	}
 }
 
@@ -85,6 +86,7 @@ func (q *queue) pop(suspects bool) (next *waiter) {
 		return nil
 	}
 	next.suspect = next.address.refused
+	next.address.running++
 	q.clock++
 	next.address.turn, next.name.turn, next.pair.turn = q.clock, q.clock, q.clock
 	q.remove(next)
@@ -115,7 +117,8 @@ func (q *queue) remove(w *waiter) bool {
 }
 
 func leave[K comparable](groups map[K]*group, key K) {
-	if groups[key].waiting--; groups[key].waiting == 0 {
+	g := groups[key]
+	if g.waiting--; g.waiting+g.running == 0 {
 		delete(groups, key)
 	}
 }
