@@ -22,7 +22,8 @@ type Options struct {
 	// segment does not fill the disk. 0 disables the check.
 	KeepFree int64
 
-	// LittleSpace, if set, reports whether the disk is nearly full. Release then keeps no file for Prepare.
+	// LittleSpace, if set, reports whether the disk is nearly full. Release then keeps no file, and Prepare
+	// creates none.
 	LittleSpace func() bool
 
 	// ClusterID and MemberID are written into every segment and checked by Open.
@@ -406,7 +407,7 @@ func (l *Log) Release(index uint64) error {
 	if l.failed != nil {
 		return l.failed
 	}
-	if l.spare.hasRetired() && !l.opts.roomToKeep() {
+	if l.opts.littleSpace() {
 		l.spare.deleteRetired(l.opts)
 	}
 	if l.now.installing || l.durable.installing {

@@ -128,6 +128,7 @@ func TestRelease_KeepsNoFileThatCannotBeUsed(t *testing.T) {
 		require.Len(t, temporaryFiles(t, o), 1)
 		low = true
 		require.NoError(t, l.Release(1))
+		require.ErrorIs(t, l.Prepare(), ErrLittleSpace)
 		require.Empty(t, temporaryFiles(t, o))
 	})
 	t.Run("the file cannot be opened", func(t *testing.T) {

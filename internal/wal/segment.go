@@ -80,7 +80,7 @@ func (l *Log) deleteOldest() error {
 // discard, also delay the next sync.
 func (l *Log) retireOldest() error {
 	path := l.path(l.segments[0].id)
-	if l.spare.hasRetired() || !l.opts.roomToKeep() {
+	if l.spare.hasRetired() || !l.opts.hasRoom() {
 		return l.deleteOldest()
 	}
 	if info, err := l.opts.FS.Stat(path); err != nil || info.Size() > l.opts.SegmentBytes {

@@ -15,12 +15,9 @@ import (
 // After an error, such as a full disk, the log works without a prepared segment, and Prepare
 // may be called again. ErrLittleSpace means that Prepare did not try.
 func (l *Log) Prepare() error {
-	if !l.spare.hasRetired() && !l.opts.roomToPrepare() {
-		return ErrLittleSpace
-	}
-	path, ok := l.spare.start(l.opts)
-	if !ok {
-		return nil
+	path, err := l.spare.start(l.opts, l.opts.hasRoom())
+	if path == "" {
+		return err
 	}
 	s, err := openSpare(l.opts, path)
 	if err == nil {
@@ -37,9 +34,12 @@ func (l *Log) Prepare() error {
 	return nil
 }
 
-// roomToPrepare reports whether KeepFree bytes remain after one more segment. If the file
-// system does not report its free space, there is assumed to be room.
-func (o *Options) roomToPrepare() bool {
+// hasRoom reports whether the disk has room for one more segment: LittleSpace is false, and KeepFree bytes
+// remain. If the file system does not report its free space, there is assumed to be room.
+func (o *Options) hasRoom() bool {
+	if o.littleSpace() {
+		return false
+	}
 	if o.KeepFree == 0 {
 		return true
 	}
@@ -47,10 +47,7 @@ func (o *Options) roomToPrepare() bool {
 	return err != nil || usage.TotalBytes == 0 || usage.AvailBytes >= uint64(o.KeepFree+o.SegmentBytes)
 }
 
-// roomToKeep reports whether the disk has room for the file of a released segment.
-func (o *Options) roomToKeep() bool {
-	return (o.LittleSpace == nil || !o.LittleSpace()) && o.roomToPrepare()
-}
+func (o *Options) littleSpace() bool { return o.LittleSpace != nil && o.LittleSpace() }
 
 // NeedsPrepare reports whether the active segment is at least half full and no next one is ready or being made.
 func (l *Log) NeedsPrepare() bool { return l.spare.needed() }
@@ -117,19 +114,23 @@ func (p *spare) needed() bool {
 	return p.mu.wanted && !p.mu.making && !p.mu.closed && p.mu.ready == nil
 }
 
-// start reserves the right to make a spare, and returns the path of its file. ok is false if there is
-// nothing to do.
-func (p *spare) start(o Options) (path string, ok bool) {
+// start reserves the right to make a spare, and returns the path of its file, or "" if there is nothing to do.
+// If the spare needs a new file and room is false, start returns ErrLittleSpace.
+func (p *spare) start(o Options, room bool) (path string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.making || p.mu.closed || p.mu.ready != nil {
-		return "", false
+	switch {
+	case p.mu.making || p.mu.closed || p.mu.ready != nil:
+		return "", nil
+	case p.mu.retired != "":
+		path, p.mu.retired = p.mu.retired, ""
+	case room:
+		path = p.newPathLocked(o)
+	default:
+		return "", ErrLittleSpace
 	}
 	p.mu.making = true
-	if path, p.mu.retired = p.mu.retired, ""; path == "" {
-		path = p.newPathLocked(o)
-	}
-	return path, true
+	return path, nil
 }
 
 // done ends the work that start began, and reports whether s was kept.
