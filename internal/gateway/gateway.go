@@ -193,19 +193,21 @@ func pass(to, from net.Conn) {
 	}
 }
 
-// connect returns a connection to the next endpoint that is up. If none can be reached, it tries all endpoints that
-// are marked as down, including those that have just failed. It returns nil if these fail too.
+// connect returns a connection to the next endpoint that is up. If none can be reached, it tries the endpoints that
+// were down before. It dials no endpoint twice, and returns nil if all fail.
 func (g *Gateway) connect() net.Conn {
 	first := int(g.turn.Add(1) - 1)
-	for _, down := range [...]bool{false, true} {
-		for i := range g.endpoints {
-			e := g.endpoints[(first+i)%len(g.endpoints)]
-			if e.down.Load() != down {
-				continue
-			}
-			if c := g.dial(e); c != nil {
-				return c
-			}
+	var down []*endpoint
+	for i := range g.endpoints {
+		if e := g.endpoints[(first+i)%len(g.endpoints)]; e.down.Load() {
+			down = append(down, e)
+		} else if c := g.dial(e); c != nil {
+			return c
+		}
+	}
+	for _, e := range down {
+		if c := g.dial(e); c != nil {
+			return c
 		}
 	}
 	if g.ctx.Err() == nil {
