@@ -112,8 +112,8 @@ func (a *attempt) check() {
 		return
 	}
 	if well {
-		time.AfterFunc(a.waited, func() { a.c.tasks.Go(a.check) })
-		a.waited *= 2
+		a.waited *= 2 // before the timer starts, because the next check reads it
+		time.AfterFunc(a.waited/2, func() { a.c.tasks.Go(a.check) })
 		return
 	}
 	a.c.doubt(h)
