@@ -286,7 +286,7 @@ func (l *Lessor) ByExpiry(v *lease.View) []int64 {
 	}
 	all := make([]ending, 0, v.Len())
 	v.Each(func(one lease.Lease) bool {
-		all = append(all, ending{one.ID, time.Duration(one.Left())}) // in seconds; overwritten below if this member leads
+		all = append(all, ending{one.ID, time.Duration(one.Left()) * time.Second}) // overwritten below if this member leads
 		return true
 	})
 	for some := range slices.Chunk(all, leftAtOnce) { // the lock is free between the chunks
