@@ -68,8 +68,8 @@ func (ws *watches) requestProgress() {
 	}
 }
 
-// watchStream multiplexes watches over a gRPC stream, which it reopens after a failure. Its fields below wake are
-// guarded by watches.mu.
+// watchStream multiplexes watches over a gRPC stream, which it reopens after a failure. watches.mu guards all
+// fields that follow the field wake.
 type watchStream struct {
 	c      *Client
 	key    string

@@ -146,8 +146,8 @@ func Held(v *mvcc.View, ops []*etcdserverpb.RequestOp) (n int64) {
 // Largest is the request of a batch that has made the most changes.
 type Largest struct {
 	Data []byte // the data of the request's log entry
-	// Result is nil unless the request has succeeded for a client of this member, and left no
-	// records to be read later. It must not be changed.
+	// Result is set only if the request succeeded, a client of this member waits for it, and Result.Listings is empty.
+	// It must not be modified.
 	Result  *Result
 	changes int64
 }

@@ -33,8 +33,8 @@ func (n *Node) Offer(m *raftpb.SnapshotMetadata) {
 // Receiver returns the member that the last offered snapshot was sent to, 0 for none.
 func (n *Node) Receiver() uint64 { return n.receiver }
 
-// Withdraw withdraws a snapshot that no follower has asked for, or that could not be made. It
-// returns false if the snapshot is already being sent.
+// Withdraw drops the offered snapshot, if any, and releases the pin on the log. If a snapshot is being sent, it
+// does nothing and returns false.
 func (n *Node) Withdraw() bool {
 	if n.sending != 0 {
 		return false

@@ -70,8 +70,8 @@ func (r *Core) publish() {
 	if old == nil || !s.equal(old) {
 		r.status.Store(&s)
 	}
-	// A leader's read barriers need an entry of its own term. A follower's barriers depend on
-	// its leader.
+	// A sole voter serves only when it can read locally, which needs an applied entry of its own term. Other members
+	// need not wait for that, because their reads go through a barrier.
 	if !r.served && s.Agrees && s.Applied >= r.startedAt && (s.CanReadLocally || !node.IsSoleVoter()) {
 		r.served = true
 		close(r.serving)

@@ -15,7 +15,7 @@ const (
 	maxLists   = 8  // lists of leases or of a lease's keys; each is held completely
 )
 
-// replyTurns limits the large replies of each connection that are made at the same time.
+// replyTurns limits the number of large replies in progress on each connection.
 type replyTurns struct {
 	most  int // limit per connection
 	mu    sync.Mutex

@@ -74,8 +74,8 @@ const (
 	// flushed, and two more for a slow disk.
 	memTableStop = 4
 
-	// l0Stop is the number of overlapping tables in level 0 at which the engine stalls writes. Tables of entries do not overlap; only those of
-	// the spaces do.
+	// l0Stop is the number of overlapping tables in level 0 at which the engine stalls writes. Tables with only index
+	// entries do not overlap. Only tables with meta, auth, lease, member or alarm keys do.
 	l0Stop = 24
 
 	// engineFormat pins the format of the engine's files, so that an upgrade of the library does not change them by itself.

@@ -50,8 +50,8 @@ type Provider interface {
 	// Issue returns the token of an applied login. It may compute a signature, which takes
 	// milliseconds.
 	Issue(Login) (string, error)
-	// Applied is called with every login in the log, of all members and in order. It does not
-	// keep the slice.
+	// Applied is called with the applied logins of all members, in log order. Logins that were already in the log at
+	// the start are skipped. Applied does not keep the slice.
 	Applied([]Login)
 	// Disabled is called when authentication was switched off. Simple tokens are then dropped.
 	Disabled()
