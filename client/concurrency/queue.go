@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -57,6 +58,9 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 			var taken bool
 			if taken, failed = q.take(ctx, item); taken || failed != nil {
 				value = string(item.Value)
+				if ended := context.Cause(ctx); failed != nil && !errors.Is(failed, ended) {
+					failed = errors.Join(failed, ended)
+				}
 				return true, 0, nil
 			}
 		}
@@ -97,7 +101,7 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 	defer cancel()
 	q.takes++
 	key, number := string(item.Key), strconv.Itoa(q.takes)
-	for {
+	for retried := false; ; retried = true {
 		res, err := q.s.client.Txn().
 			If(client.Compare(client.CreateRevision(key), "=", item.CreateRevision)).
 			Then(client.OpDelete(key), client.OpPut(q.mark, number, client.WithLease(q.s.lease))).
@@ -107,7 +111,13 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 				return true, nil
 			}
 			marks := res.Responses[0].GetResponseRange().Kvs
-			return len(marks) > 0 && string(marks[0].Value) == number, nil
+			if len(marks) > 0 || !retried {
+				return len(marks) > 0 && string(marks[0].Value) == number, nil
+			}
+			// The mark ends with the lease, so its absence proves something only while the lease exists.
+			if err = q.checkLease(ctx); err == nil {
+				return false, nil
+			}
 		}
 		if status.Code(err) != codes.Unavailable || ctx.Err() != nil {
 			return false, fmt.Errorf("concurrency: the item %q may have been removed: %w", key, err)
@@ -117,6 +127,15 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 		case <-ctx.Done():
 		}
 	}
+}
+
+// checkLease returns ErrSessionExpired if the lease of the session has ended.
+func (q *PriorityQueue) checkLease(ctx context.Context) error {
+	res, err := q.s.client.TimeToLive(ctx, q.s.lease)
+	if err == nil && res.TTL < 0 {
+		return ErrSessionExpired
+	}
+	return err
 }
 
 // Queue is a PriorityQueue whose items have the same priority: the item that was added first comes first.

@@ -228,6 +228,30 @@ func TestQueue_ReportsAnItemThatMayBeLost(t *testing.T) {
 	require.Equal(t, "first", item)
 }
 
+// The member removes the item, the answer is lost, and the lease ends before the next attempt.
+func TestQueue_ReportsAnItemWhoseMarkHasEnded(t *testing.T) {
+	address, h := open(t), &hook{}
+	s, other := session(t, h.connect(t, address)), connect(t, address)
+	q := concurrency.NewQueue(s, "jobs")
+	require.NoError(t, q.Enqueue(within(t), "first"))
+	require.NoError(t, q.Enqueue(within(t), "second"))
+	var lost atomic.Bool
+	h.set(func(ctx context.Context, method string, _ any, send func() error) error {
+		err := send()
+		if !strings.HasSuffix(method, "Txn") || lost.Swap(true) {
+			return err
+		}
+		if _, err := other.Revoke(ctx, s.Lease()); err != nil {
+			return err
+		}
+		return cut
+	})
+	item, err := q.Dequeue(within(t))
+	require.ErrorContains(t, err, "may have been removed")
+	require.ErrorIs(t, err, concurrency.ErrSessionExpired)
+	require.Equal(t, "first", item)
+}
+
 func TestPriorityQueue_Order(t *testing.T) {
 	q := concurrency.NewPriorityQueue(session(t, connect(t, open(t))), "jobs")
 	for _, item := range []string{"5 a", "1 b", "65535 c", "5 d", "0 e", "1 f"} {
