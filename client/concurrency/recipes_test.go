@@ -207,31 +207,11 @@ func TestQueue_EachItemIsDeliveredOnce(t *testing.T) {
 	}
 }
 
-// The member removes the item, but no answer arrives until the removal gives up.
-func TestQueue_ReportsAnItemThatMayBeLost(t *testing.T) {
-	t.Parallel()
+// dequeueWithoutAnswer dequeues from a queue with two items. The member removes the first item, then
+// meanwhile runs, and then the answer is lost. It returns the error of Dequeue, which must report the item.
+func dequeueWithoutAnswer(t *testing.T, address string, meanwhile func(context.Context, client.LeaseID)) error {
 	h := &hook{}
-	q := concurrency.NewQueue(session(t, h.connect(t, open(t))), "jobs")
-	require.NoError(t, q.Enqueue(within(t), "first"))
-	require.NoError(t, q.Enqueue(within(t), "second"))
-	var lost atomic.Bool
-	h.set(func(ctx context.Context, method string, _ any, send func() error) error {
-		err := send()
-		if !strings.HasSuffix(method, "Txn") || lost.Swap(true) {
-			return err
-		}
-		<-ctx.Done()
-		return cut
-	})
-	item, err := q.Dequeue(within(t))
-	require.ErrorContains(t, err, "may have been removed")
-	require.Equal(t, "first", item)
-}
-
-// The member removes the item, the answer is lost, and the lease ends before the next attempt.
-func TestQueue_ReportsAnItemWhoseMarkHasEnded(t *testing.T) {
-	address, h := open(t), &hook{}
-	s, other := session(t, h.connect(t, address)), connect(t, address)
+	s := session(t, h.connect(t, address))
 	q := concurrency.NewQueue(s, "jobs")
 	require.NoError(t, q.Enqueue(within(t), "first"))
 	require.NoError(t, q.Enqueue(within(t), "second"))
@@ -241,15 +221,31 @@ func TestQueue_ReportsAnItemWhoseMarkHasEnded(t *testing.T) {
 		if !strings.HasSuffix(method, "Txn") || lost.Swap(true) {
 			return err
 		}
-		if _, err := other.Revoke(ctx, s.Lease()); err != nil {
-			return err
-		}
+		meanwhile(ctx, s.Lease())
 		return cut
 	})
 	item, err := q.Dequeue(within(t))
 	require.ErrorContains(t, err, "may have been removed")
-	require.ErrorIs(t, err, concurrency.ErrSessionExpired)
 	require.Equal(t, "first", item)
+	return err
+}
+
+// No answer arrives until the removal gives up.
+func TestQueue_ReportsAnItemThatMayBeLost(t *testing.T) {
+	t.Parallel()
+	err := dequeueWithoutAnswer(t, open(t), func(ctx context.Context, _ client.LeaseID) { <-ctx.Done() })
+	require.Equal(t, codes.Unavailable, status.Code(err))
+}
+
+// The lease ends before the next attempt.
+func TestQueue_ReportsAnItemAfterItsSessionHasEnded(t *testing.T) {
+	address := open(t)
+	other := connect(t, address)
+	err := dequeueWithoutAnswer(t, address, func(ctx context.Context, lease client.LeaseID) {
+		_, err := other.Revoke(ctx, lease)
+		require.NoError(t, err)
+	})
+	require.ErrorIs(t, err, concurrency.ErrSessionExpired)
 }
 
 func TestPriorityQueue_Order(t *testing.T) {
