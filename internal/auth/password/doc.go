@@ -14,7 +14,7 @@
 //
 //   - At most Parallel hashes are computed at once. The Go scheduler gets an extra processor
 //     for each, so that hashes do not starve other goroutines.
-//   - Beside reads and writes, the addresses whose last comparison has failed share a quarter of
+//   - Beside reads and writes, the addresses with a failed last comparison share a quarter of
 //     Parallel, but at least one hash. An address is forgotten when none of its calls waits or computes.
 //   - At most Queue calls wait, and at most PerAddress of one address. In a full queue a
 //     new call takes the place of a call of a busier address or user. If none exists, it fails

@@ -64,7 +64,7 @@ type Keeper struct {
 		sync.Mutex
 		queue    queue
 		running  int
-		suspects int  // running hashes for addresses whose last comparison failed
+		suspects int  // running hashes for refused addresses (see group.refused)
 		used     bool // admit saw a running hash since lendProcessors last checked
 		raised   bool // lendProcessors runs
 	}
@@ -229,7 +229,7 @@ func (k *Keeper) release(w *waiter) {
 	k.admit()
 }
 
-// suspectShare limits the concurrent hashes for addresses whose last comparison failed. While the member
+// suspectShare limits the concurrent hashes for refused addresses (see group.refused). While the member
 // handles reads or writes, the limit is Options.Parallel/suspectShare, but at least one. So a flood of
 // wrong passwords leaves most processors free.
 const suspectShare = 4

@@ -75,7 +75,7 @@ func (q *queue) end(w *waiter) {
 }
 
 // pop removes and returns the next call, or nil if there is none. If suspects is false, it skips the calls
-// from addresses whose last comparison failed.
+// from refused addresses.
 func (q *queue) pop(suspects bool) (next *waiter) {
 	for _, w := range q.waiters {
 		if (suspects || !w.address.refused) && (next == nil || w.before(next)) {
