@@ -1,6 +1,9 @@
 package watch
 
-import "cmp"
+import (
+	"cmp"
+	"math/rand/v2"
+)
 
 // span is a range of keys: lo ≤ key < hi, or every key from lo on if it is open.
 type span struct {
@@ -33,7 +36,6 @@ func compareEnds(s, o span) int {
 // contain a key visits few others.
 type tree struct {
 	root *node
-	dice uint64
 }
 
 type node struct {
@@ -56,14 +58,9 @@ func (t *tree) at(s span) *group {
 			return &n.group
 		}
 	}
-	// A step of a xorshift generator. The seed is fixed, so the ranks are deterministic.
-	if t.dice == 0 {
-		t.dice = 0x9e3779b97f4a7c15
-	}
-	t.dice ^= t.dice << 13
-	t.dice ^= t.dice >> 7
-	t.dice ^= t.dice << 17
-	fresh := &node{span: s, last: s, rank: t.dice}
+	// If the ranks could be predicted, a client could choose spans that turn the tree into a list. The ranks
+	// affect only the shape of the tree, and not the order in which spans are found.
+	fresh := &node{span: s, last: s, rank: rand.Uint64()}
 	t.root = insert(t.root, fresh)
 	return &fresh.group
 }

@@ -74,12 +74,23 @@ func TestTree_StaysFlat(t *testing.T) {
 	for i := range 1 << 14 {
 		tr.at(span{lo: fmt.Sprintf("%06d", i), open: true})
 	}
-	var depth func(n *node) int
-	depth = func(n *node) int {
-		if n == nil {
-			return 0
-		}
-		return 1 + max(depth(n.left), depth(n.right))
+	require.Less(t, depth(tr.root), 60)
+}
+
+// Spans in the order of the ranks of another tree would make a list if the ranks were the same again.
+func TestTree_StaysFlatWithSpansChosenByRank(t *testing.T) {
+	var model, tr tree
+	for range 1 << 10 {
+		model.at(span{open: true})
+		tr.at(span{lo: fmt.Sprintf("%020d", model.root.rank), open: true})
+		model.remove(span{open: true})
 	}
 	require.Less(t, depth(tr.root), 60)
+}
+
+func depth(n *node) int {
+	if n == nil {
+		return 0
+	}
+	return 1 + max(depth(n.left), depth(n.right))
 }
