@@ -78,8 +78,8 @@ func (m *Member) routineCorruption() {
 		defer t.Stop()
 		compactions = t.C
 	}
-	var checked, tries int64 // the last compaction that was compared, and how often others did not answer
-	compared := time.Now()   // when the hashes of a compaction, or of all keys, were compared last
+	var tries compactionTries
+	compared := time.Now() // when the hashes of a compaction, or of all keys, were compared last
 	for {
 		select {
 		case <-ctx.Done():
@@ -93,16 +93,35 @@ func (m *Member) routineCorruption() {
 			switch {
 			case !m.service.Leads():
 				compared = time.Now() // another member compares
-			case at > 0 && at != checked:
-				if tries++; m.checkHash(ctx, at) || tries == hashTries {
-					checked, tries, compared = at, 0, time.Now()
+			case tries.take(at):
+				if m.checkHash(ctx, at) {
+					tries.left = 0
 				}
+				compared = time.Now()
 			case time.Since(compared) > uncompacted:
 				m.checkHash(ctx, 0)
 				compared = time.Now()
 			}
 		}
 	}
+}
+
+// compactionTries has the comparisons that are left for the newest compaction.
+type compactionTries struct {
+	revision int64
+	left     int
+}
+
+// take uses one try of the compaction at a revision, 0 for none. It reports whether a try was left.
+func (t *compactionTries) take(revision int64) bool {
+	if revision != t.revision {
+		t.revision, t.left = revision, hashTries
+	}
+	if t.left == 0 {
+		return false
+	}
+	t.left--
+	return true
 }
 
 // checkHash compares the hashes of all members at a revision, 0 for the newest, and raises the

@@ -130,3 +130,13 @@ func TestCorruptionCheck_TakesTheMajorityForRight(t *testing.T) {
 		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, suspects(1, c.own, c.others)) })
 	}
 }
+
+func TestCompactionTries_BeginAnewWithEachCompaction(t *testing.T) {
+	var tries compactionTries
+	require.False(t, tries.take(0), "there was no compaction")
+	require.True(t, tries.take(5))
+	for range hashTries {
+		require.True(t, tries.take(9))
+	}
+	require.False(t, tries.take(9))
+}
