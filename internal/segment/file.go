@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"sort"
-	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -31,31 +30,6 @@ func (f *file) close() error {
 		f.waste.add(f.path)
 	}
 	return f.reads.Close()
-}
-
-// waste has the replaced segments that no reader needs any more. If the last reader deleted a segment itself, its
-// goroutine would wait for the disk.
-type waste struct {
-	sync.Mutex
-	paths  []string
-	unused func() // see Options.Unused
-}
-
-func (w *waste) add(path string) {
-	w.Lock()
-	w.paths = append(w.paths, path)
-	w.Unlock()
-	if w.unused != nil {
-		w.unused()
-	}
-}
-
-func (w *waste) take() []string {
-	w.Lock()
-	defer w.Unlock()
-	paths := w.paths
-	w.paths = nil
-	return paths
 }
 
 // part is a file in a set: its records with revisions from ≤ main < to, as far as they were written when the set was made.

@@ -243,20 +243,6 @@ func (l *Log) finish(unfinished, path string, number uint64, from int64) (*file,
 	return &file{fs: l.o.FS, path: path, number: number, from: from, reads: reads, waste: &l.waste}, nil
 }
 
-// clean deletes the replaced segments that no reader needs any more, durably.
-func (l *Log) clean() error {
-	paths := l.waste.take()
-	for _, path := range paths {
-		if err := l.o.FS.Remove(path); err != nil {
-			return fmt.Errorf("segment: %w", err)
-		}
-	}
-	if len(paths) == 0 {
-		return nil
-	}
-	return l.syncDir()
-}
-
 func (l *Log) syncDir() error {
 	d, err := l.o.FS.OpenDir(l.o.Dir)
 	if err != nil {
@@ -345,7 +331,7 @@ func (l *Log) Close(sealed bool) error {
 	last := l.mu.now
 	l.mu.now, l.mu.tail = newSet(nil), nil
 	l.mu.Unlock()
-	return errors.Join(err, last.drop(), l.clean())
+	return errors.Join(err, last.drop(), l.clean(nil))
 }
 
 var errClosed = errors.New("segment: the log is closed")

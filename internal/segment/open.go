@@ -45,7 +45,7 @@ func (l *Log) Open(newest func(before int64) (Revision, bool, error)) error {
 	if l.o.ReadOnly {
 		l.waste.take()
 	}
-	return l.clean()
+	return l.clean(nil)
 }
 
 // opener selects the segments that are in use.

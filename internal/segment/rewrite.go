@@ -112,7 +112,7 @@ func (l *Log) RewriteAll(needed func(from, to int64, fn func(Revision) error) er
 func (l *Log) rewrite(needed func(from, to int64, fn func(Revision) error) error, rest func(), pick func([]part) (window, bool)) (bool, error) {
 	l.rewriting.Lock()
 	defer l.rewriting.Unlock()
-	if err := l.clean(); err != nil {
+	if err := l.clean(rest); err != nil {
 		return false, err
 	}
 	r, parts, err := l.sealed()
