@@ -240,7 +240,8 @@ func (l *Log) replace(old []part, from int64, fill func(add func(*Record) error)
 }
 
 // install publishes the segments without the old ones and with the new one, which may be nil. As in Open, the new one also replaces
-// segments that begin within it: they may remain from an Adopt before a crash.
+// segments that begin within it: they may remain from an Adopt before a crash. If such a segment begins earlier, install
+// ends it where the new one begins. Otherwise its replacement would replace the new one, too.
 func (l *Log) install(old []part, p *part) {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -257,6 +258,9 @@ func (l *Log) install(old []part, p *part) {
 	if p != nil {
 		parts = append(parts, *p)
 		slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.from, b.from) })
+	}
+	for i := 1; i < len(parts); i++ {
+		parts[i-1].to = min(parts[i-1].to, parts[i].from)
 	}
 	l.publish(parts, 0, 1)
 }

@@ -80,6 +80,47 @@ func TestFormat2_RecordsMoveIntoSegments(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
+// A crash leaves a moved segment, and its records in the engine. The second move begins one record later, so its
+// segment overlaps the first one and ends after it.
+func TestFormat2_MoveAfterACrashAndACompactionLosesNothing(t *testing.T) {
+	fs := disk.New()
+	o := Options{FS: fs, Dir: testDir, SegmentBytes: 50 << 10, DisableAutomaticCompactions: true, InEngine: true}
+	s, err := Open(o)
+	require.NoError(t, err)
+	for main := int64(1); main <= 300; main++ {
+		put(t, s, main, strings.Repeat("x", 1000))
+	}
+	require.NoError(t, s.Close())
+	o.InEngine = false
+	s, err = Open(o)
+	require.NoError(t, err)
+	put(t, s, 301, strings.Repeat("x", 1000))
+	require.NoError(t, s.Flush())
+	_, err = s.adopt(nil)
+	require.NoError(t, err)
+	o.FS = fs.CrashImage(disk.LoseAll{})
+	require.NoError(t, s.Close())
+
+	s, err = Open(o)
+	require.NoError(t, err)
+	c := s.NewCounter()
+	c.Add(Revision{Main: 301}, 1000)
+	require.NoError(t, c.Close())
+	s.Counted()
+	b := s.NewBatch()
+	b.DeleteRecord(Revision{Main: 1}, false, 1000)
+	require.NoError(t, b.Commit())
+	want := scan(t, s.Records(Revision{}, Revision{}))
+	require.Len(t, want, 300)
+	require.NoError(t, s.Defragment(t.Context(), nil))
+	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
+	require.NoError(t, s.Close())
+	s, err = Open(o)
+	require.NoError(t, err)
+	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
+	require.NoError(t, s.Close())
+}
+
 // Records may lie further apart than a segment can express. A disk that is full meanwhile does not end the store.
 func TestFormat2_RecordsFarApartMoveOnceTheDiskHasRoom(t *testing.T) {
 	fs := disk.New()
