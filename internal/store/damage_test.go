@@ -98,6 +98,26 @@ func TestRead_DamagedTableIsNamed(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
+func TestDefragment_DamagedRecordEndsTheStore(t *testing.T) {
+	fs := disk.New()
+	var told atomic.Int64
+	s, err := Open(Options{FS: fs, Dir: testDir, DisableAutomaticCompactions: true, OnFatal: func(error) { told.Add(1) }})
+	require.NoError(t, err)
+	put(t, s, 1, "garbage")
+	put(t, s, 2, strings.Repeat("x", 10_000))
+	require.NoError(t, s.Flush())
+	b := s.NewBatch()
+	b.DeleteRecord(Revision{Main: 1}, false, len("garbage"))
+	require.NoError(t, b.Commit())
+	flipMiddle(t, fs, testDir+"/0000000000000001.seg")
+
+	err = s.Defragment(t.Context(), nil)
+	require.ErrorIs(t, err, ErrDead)
+	require.ErrorContains(t, err, ".seg is damaged")
+	require.EqualValues(t, 1, told.Load())
+	require.ErrorIs(t, s.Close(), ErrDead)
+}
+
 func TestVerify_FindsEachFlippedBit(t *testing.T) {
 	fs := overlapping(t)
 	rests := 0

@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -47,7 +46,7 @@ func (s *Store) defragment(ctx context.Context, partBytes int64, room func(bytes
 		start = append(p.end, 0)
 	}
 	if err := s.defragmentRecords(ctx, room); err != nil {
-		return errors.Join(s.alive(), err)
+		return s.reader.cause(err)
 	}
 	return s.alive()
 }
