@@ -111,11 +111,11 @@ func (d *Data) Warnings() []string { return d.directory.warnings }
 // Store returns the store in force.
 func (d *Data) Store() *store.Store { return d.store.Load() }
 
-// Close waits until retired stores are closed, deletes unused received stores, closes the store,
+// Close waits for the deletions in the background, deletes unused received stores, closes the store,
 // and unlocks the directory. There must be no reader, and no snapshot that is being sent or
 // received.
 func (d *Data) Close() error {
-	d.snapshots.retiring.Wait()
+	d.snapshots.deleting.Wait()
 	return errors.Join(d.dropReceived(), d.Store().Close(), d.directory.lock.Close())
 }
 

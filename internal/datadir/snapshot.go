@@ -23,7 +23,7 @@ type snapshots struct {
 		received []*received       // complete, and not in force
 	}
 	receiving sync.Mutex
-	retiring  sync.WaitGroup // stores that wait for their last reader
+	deleting  sync.WaitGroup // the goroutines of inBackground
 }
 
 // received is a store that came from another member.
@@ -57,11 +57,12 @@ func (d *Data) Checkpoint() (store.Applied, error) {
 	}
 	s := &d.snapshots
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if old, ok := s.mu.copies[a.Index]; ok {
+	old, ok := s.mu.copies[a.Index]
+	s.mu.copies[a.Index] = dir
+	s.mu.Unlock()
+	if ok {
 		err = wrap(d.directory.fs.RemoveAll(old))
 	}
-	s.mu.copies[a.Index] = dir
 	return a, err
 }
 
@@ -132,17 +133,17 @@ func (d *Data) copyOf(index uint64) (string, error) {
 	return dir, nil
 }
 
-// Discard deletes the copy that ends at entry index. Its open readers may get an error.
-func (d *Data) Discard(index uint64) error {
+// Discard deletes the copy that ends at entry index. Its open readers may get an error. The files
+// are deleted in the background, as by Retire.
+func (d *Data) Discard(index uint64, failed func(error)) {
 	s := &d.snapshots
 	s.mu.Lock()
 	dir, ok := s.mu.copies[index]
 	delete(s.mu.copies, index)
 	s.mu.Unlock()
-	if !ok {
-		return nil
+	if ok {
+		d.inBackground(func() error { return wrap(d.directory.fs.RemoveAll(dir)) }, failed)
 	}
-	return wrap(d.directory.fs.RemoveAll(dir))
 }
 
 // mostReceived is how many stores may lie beside the one in force: one that is
@@ -268,13 +269,12 @@ func (s *snapshots) take(index, term uint64) *received {
 	return in
 }
 
-// Drop deletes a store that was received at (index, term) and will not be used.
-func (d *Data) Drop(index, term uint64) error {
-	in := d.snapshots.take(index, term)
-	if in == nil {
-		return nil
+// Drop deletes a store that was received at (index, term) and will not be used. The files are deleted in the
+// background, as by Retire.
+func (d *Data) Drop(index, term uint64, failed func(error)) {
+	if in := d.snapshots.take(index, term); in != nil {
+		d.inBackground(func() error { return d.drop(in) }, failed)
 	}
-	return d.drop(in)
 }
 
 func (d *Data) drop(in *received) error {
@@ -312,10 +312,13 @@ func (d *Data) receive(in *received, make func(dir string) error) error {
 	if in.store, err = store.Open(o); err != nil {
 		return err
 	}
-	if err := d.adopt(in); err != nil {
+	if err = d.adopt(in); err == nil {
+		err = d.directory.syncDir(d.directory.home)
+	}
+	if err != nil {
 		return errors.Join(err, in.store.Close())
 	}
-	return d.directory.syncDir(d.directory.home)
+	return nil
 }
 
 // adopt checks that a received store is of this cluster and has the announced index and term, and
@@ -372,12 +375,18 @@ func (d *Data) Switch(to *Received) (old *store.Store, err error) {
 // Retire closes and deletes a store that is no longer in force, after its last reader has finished. The work runs
 // in the background and reports an error to failed. Close waits for it, unless Options.Background is set.
 func (d *Data) Retire(old *store.Store, failed func(error)) {
+	d.inBackground(func() error { return errors.Join(old.Retire(), wrap(d.directory.fs.RemoveAll(old.Dir()))) }, failed)
+}
+
+// inBackground runs the deletion of a store, and passes its error to failed. The caller is usually the raft loop, and
+// the deletion of some gigabytes can take longer than an election timeout.
+func (d *Data) inBackground(remove func() error, failed func(error)) {
 	background := d.options.Background
 	if background == nil {
-		background = d.snapshots.retiring.Go
+		background = d.snapshots.deleting.Go
 	}
 	background(func() {
-		if err := errors.Join(old.Retire(), wrap(d.directory.fs.RemoveAll(old.Dir()))); err != nil {
+		if err := remove(); err != nil {
 			failed(err)
 		}
 	})

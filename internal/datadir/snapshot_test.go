@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"path"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,10 +30,9 @@ func openMember(t *testing.T, fs *disk.FS, self uint64) *Data {
 	return d
 }
 
-// A snapshot is in force already, and arrives again, because its sender has got
-// no answer. The store stays as it is.
-func TestASnapshotThatIsInForceComesAgain(t *testing.T) {
-	from, fs := openMember(t, disk.New(), 1), disk.New()
+// archiveOf makes a copy of a store at entry 9 of term 3, and returns its archive.
+func archiveOf(t *testing.T, from *Data) []byte {
+	t.Helper()
 	b := from.Store().NewBatch()
 	b.SetApplied(store.Applied{Index: 9, Term: 3, Revision: 5})
 	require.NoError(t, b.Commit())
@@ -42,6 +44,14 @@ func TestASnapshotThatIsInForceComesAgain(t *testing.T) {
 	archive, err := io.ReadAll(r)
 	require.NoError(t, err)
 	require.NoError(t, r.Close())
+	return archive
+}
+
+// A snapshot is in force already, and arrives again, because its sender has got
+// no answer. The store stays as it is.
+func TestReceive_KeepsASnapshotThatIsInForce(t *testing.T) {
+	from, fs := openMember(t, disk.New(), 1), disk.New()
+	archive := archiveOf(t, from)
 
 	to := openMember(t, fs, 2)
 	require.NoError(t, to.Receive(9, 3, bytes.NewReader(archive)))
@@ -85,4 +95,61 @@ func TestReceiveDatabase_NeedsRoomForTheStoreToo(t *testing.T) {
 	require.ErrorIs(t, err, full)
 	require.NoError(t, d.Log.Close())
 	require.NoError(t, d.Close())
+}
+
+// The raft loop calls Discard and Drop.
+func TestDiscardAndDrop_DeleteInTheBackground(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 1)
+	require.NoError(t, d.Receive(9, 3, bytes.NewReader(archiveOf(t, d))))
+	before, err := fs.List(d.directory.home)
+	require.NoError(t, err)
+	var waiting []func()
+	d.options.Background = func(do func()) { waiting = append(waiting, do) }
+	failed := func(err error) { t.Error(err) }
+
+	d.Discard(9, failed)
+	d.Drop(9, 3, failed)
+	_, err = d.Archive(9)
+	require.ErrorContains(t, err, "there is no copy")
+	_, err = d.Take(9, 3)
+	require.ErrorContains(t, err, "there is no snapshot")
+	names, err := fs.List(d.directory.home)
+	require.NoError(t, err)
+	require.Equal(t, before, names)
+
+	for _, do := range waiting {
+		do()
+	}
+	names, err = fs.List(d.directory.home)
+	require.NoError(t, err)
+	require.Len(t, names, len(before)-2)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}
+
+func TestReceive_ClosesTheStoreAfterAFailedSync(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 1)
+	archive := archiveOf(t, d)
+	var lock string // of the received store
+	opened := false // the received store has flushed
+	fs.Inject(func(op disk.Op, name string) error {
+		if op == disk.OpCreate && path.Base(name) == "LOCK" {
+			lock = name
+		}
+		if op == disk.OpSync && strings.HasSuffix(name, ".sst") && lock != "" {
+			opened = true
+		}
+		if op == disk.OpSyncDir && opened && path.Clean("/"+name) == path.Clean("/"+d.directory.home) {
+			return syscall.EIO
+		}
+		return nil
+	})
+	require.ErrorIs(t, d.Receive(9, 3, bytes.NewReader(archive)), syscall.EIO)
+	fs.Inject(nil)
+
+	require.NoError(t, fs.MkdirAll(path.Dir(lock), 0o700))
+	held, err := fs.Lock(lock)
+	require.NoError(t, err, "an open store holds its lock")
+	require.NoError(t, errors.Join(held.Close(), d.Log.Close(), d.Close()))
 }

@@ -76,13 +76,13 @@ type State interface {
 	// position of the last entry in it. It runs on a goroutine of its own, concurrently with the other
 	// methods, and may take a long time.
 	Checkpoint() (*raftpb.SnapshotMetadata, error)
-	// Discard deletes the copy that was made at index.
+	// Discard deletes the copy that was made at index. It does not wait for the disk.
 	Discard(index uint64)
 	// Install replaces the state by the one that came with a snapshot, on disk and for all
 	// readers, completely or not at all. Only Checkpoint, Discard and Drop may run at the same
 	// time. An error means that this member cannot continue.
 	Install(*raftpb.SnapshotMetadata) error
-	// Drop deletes the state of a snapshot that raft does not want.
+	// Drop deletes the state of a snapshot that raft does not want. It does not wait for the disk.
 	Drop(*raftpb.SnapshotMetadata)
 }
 

@@ -144,11 +144,7 @@ func (s *State) OpenFormat2(m *raftpb.SnapshotMetadata) (io.ReadCloser, error) {
 }
 
 // Discard implements replica.State.
-func (s *State) Discard(index uint64) {
-	if err := s.Data.Discard(index); err != nil {
-		s.options.Failed(err)
-	}
-}
+func (s *State) Discard(index uint64) { s.Data.Discard(index, s.options.Failed) }
 
 // Receive reads a copy from another member to its end, and makes a store from it that can be
 // installed. An error changes nothing.
@@ -158,9 +154,7 @@ func (s *State) Receive(m *raftpb.SnapshotMetadata, r io.Reader) error {
 
 // Drop implements replica.State.
 func (s *State) Drop(m *raftpb.SnapshotMetadata) {
-	if err := s.Data.Drop(m.GetIndex(), m.GetTerm()); err != nil {
-		s.options.Failed(err)
-	}
+	s.Data.Drop(m.GetIndex(), m.GetTerm(), s.options.Failed)
 }
 
 // Install implements replica.State. Reads of the old state either complete, or get
