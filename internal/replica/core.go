@@ -49,10 +49,11 @@ type Core struct {
 	removedAt   int64    // tick at which the member was removed, or learned of it
 	saidStaying bool
 
-	progress  []raft.Progress
-	givenAway int64  // tick of the last transfer of leadership because of a slow disk
-	flushedAt uint64 // appends.written at the last flush of the store
-	prepareAt int64  // tick before which no segment is prepared
+	progress     []raft.Progress
+	givenAway    int64  // tick of the last transfer of leadership because of a slow disk
+	flushedAt    uint64 // appends.written at the last flush of the store
+	flushedEntry uint64 // the applied index at that flush, which may still be running
+	prepareAt    int64  // tick before which no segment is prepared
 
 	// The apply stage owns tookOver and applyFailed; the append stage owns appendFailed.
 	tookOver     uint64 // the term in which OnBecomeLeader was called

@@ -53,9 +53,9 @@ func (r *Core) upkeep() error {
 	durable := r.c.State.Durable()
 	// Flush does not block the loop if no apply task runs and the store is not busy. A busy store
 	// flushes by itself.
-	behind := applied-durable > unflushedEntries || (applied > durable && r.appends.written-r.flushedAt > unflushedBytes)
+	behind := applied-max(durable, r.flushedEntry) > unflushedEntries || (applied > durable && r.appends.written-r.flushedAt > unflushedBytes)
 	if behind && r.applying == 0 && !r.c.State.Busy() {
-		r.flushedAt = r.appends.written
+		r.flushedAt, r.flushedEntry = r.appends.written, applied
 		if err := r.c.State.Flush(); err != nil {
 			return fmt.Errorf("replica: flush: %w", err)
 		}

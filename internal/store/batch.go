@@ -123,7 +123,7 @@ func (b *Batch) apply() error {
 
 func (b *Batch) applyNow() error {
 	s, batch := b.store, b.batch
-	if !s.tight.Load() {
+	if !s.stall.near() {
 		return s.db.Apply(batch, pebble.NoSync)
 	}
 	b.batch = nil // the engine may still have it when await returns

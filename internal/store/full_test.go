@@ -134,12 +134,18 @@ func TestDiskBytes_EndsAfterAFailedWriteOfTheManifest(t *testing.T) {
 // ends fails unless a call returns that the store has ended.
 func ends(t *testing.T, call func() error) {
 	t.Helper()
+	require.ErrorIs(t, returns(t, call), ErrDead)
+}
+
+// returns returns the error of a call, and fails if the call blocks.
+func returns(t *testing.T, call func() error) (err error) {
+	t.Helper()
 	ended := make(chan error, 1)
 	go func() { ended <- call() }()
 	select {
-	case err := <-ended:
-		require.ErrorIs(t, err, ErrDead)
+	case err = <-ended:
 	case <-time.After(time.Minute):
 		t.Fatal("the call has not ended")
 	}
+	return err
 }

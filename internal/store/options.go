@@ -120,8 +120,8 @@ func (s *Store) engineOptions() *pebble.Options {
 			DataCorruption:  s.corrupted,
 			FlushBegin:      func(pebble.FlushInfo) { s.needed.Store(s.records.Appended()) },
 			FlushEnd:        s.flushEnded,
-			WriteStallBegin: func(pebble.WriteStallBeginInfo) { s.stalled.Store(true) },
-			WriteStallEnd:   func() { s.stalled.Store(false) },
+			WriteStallBegin: func(pebble.WriteStallBeginInfo) { s.stall.stalled.Store(true) },
+			WriteStallEnd:   func() { s.stall.stalled.Store(false) },
 		},
 	}
 	o.MaxOpenFiles = s.opts.MaxOpenFiles
@@ -156,7 +156,7 @@ func (s *Store) flushEnded(info pebble.FlushInfo) {
 	s.flushErr.Store(&info.Err)
 	s.flushes.Add(1)
 	s.asked.Store(false)
-	s.unsampled.Store(int64(s.opts.MemTableBytes / 16)) // the next commit reads the metrics again
+	s.outdateSample()
 	if s.opts.OnFlush != nil {
 		s.opts.OnFlush()
 	}
@@ -190,7 +190,9 @@ func (s *Store) damage(err error) {
 // compactionEnded marks the store as dead after a compaction that failed.
 func (s *Store) compactionEnded(info pebble.CompactionInfo) {
 	switch {
-	case info.Err == nil, errors.Is(info.Err, pebble.ErrCancelledCompaction):
+	case info.Err == nil:
+		s.outdateSample()
+	case errors.Is(info.Err, pebble.ErrCancelledCompaction):
 	case pebble.IsCorruptionError(info.Err):
 		s.damage(fmt.Errorf("compaction: %w", info.Err)) // corrupted has named the file before
 		if s.opts.BeforeRetry != nil {

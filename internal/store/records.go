@@ -106,9 +106,9 @@ func (s *Store) append(records []segment.Record) error {
 		return nil
 	}
 	if s.records.Pending() > int64(memTableStop*s.opts.MemTableBytes) {
-		s.stalled.Store(true)
+		s.stall.stalled.Store(true)
 		err := s.Flush()
-		s.stalled.Store(false)
+		s.stall.stalled.Store(false)
 		if err != nil {
 			return err
 		}

@@ -1,11 +1,74 @@
 package store
 
 import (
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/sim/disk"
 )
+
+// settledMayStall returns MayStall after all samples have ended.
+func settledMayStall(s *Store) bool {
+	s.stall.samplers.Wait()
+	return s.MayStall()
+}
+
+// holdSyncs opens a store. After hold was called, syncs of files with name in their paths block until the test ends.
+// entered is closed by the first of them.
+func holdSyncs(t *testing.T, name string) (s *Store, hold func(), entered <-chan struct{}) {
+	var held, first atomic.Bool
+	blocked, release := make(chan struct{}), make(chan struct{})
+	fs := errorfs.Wrap(disk.New(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) && strings.Contains(op.Path, name) && held.Load() {
+			if !first.Swap(true) {
+				close(blocked)
+			}
+			<-release
+		}
+		return nil
+	}))
+	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 256 << 10})
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		close(release)
+		require.NoError(t, s.Close())
+	})
+	return s, func() { held.Store(true) }, blocked
+}
+
+// Each flush queues a whole memtable, even if the memtable is nearly empty.
+func TestMayStall_CountsSmallFlushes(t *testing.T) {
+	s, hold, _ := holdSyncs(t, tableSuffix)
+	hold()
+	require.NoError(t, returns(t, func() error {
+		for main := int64(1); !settledMayStall(s); main++ {
+			put(t, s, main, "small")
+			if err := s.StartFlush(); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+}
+
+func TestCommit_DoesNotWaitForASyncOfTheManifest(t *testing.T) {
+	s, hold, entered := holdSyncs(t, "MANIFEST")
+	put(t, s, 1, "first")
+	hold()
+	require.NoError(t, s.StartFlush())
+	<-entered
+	require.NoError(t, returns(t, func() error {
+		b := s.NewBatch()
+		b.SetMeta("large", make([]byte, s.sampleBytes()))
+		return b.Commit()
+	}))
+	require.True(t, s.MayStall(), "the sample has not ended")
+}
 
 // After a flush the store is not busy any more, even if there are no further writes: a
 // sweep waits for that moment, and writes nothing meanwhile.

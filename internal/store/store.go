@@ -28,17 +28,15 @@ type Store struct {
 	db      *pebble.DB
 	users   users
 	tidying tidier
+	stall   stallGauge
 	// committing is held by each commit while the segments may have its records, and the engine does not have their entries yet.
 	committing sync.RWMutex
 
-	dirty     atomic.Bool  // something was committed since the last flush was started
-	unsampled atomic.Int64 // bytes committed since the memtables were last measured
-	tight     atomic.Bool  // the last sample found that writes may stall soon
-	stalled   atomic.Bool
-	asked     atomic.Bool           // Store.committed has started a flush
-	needed    atomic.Uint64         // how many records the running flush needs on disk
-	flushes   atomic.Uint64         // the number of flushes that have ended
-	flushErr  atomic.Pointer[error] // the result of the last flush
+	dirty    atomic.Bool           // something was committed since the last flush was started
+	asked    atomic.Bool           // Store.committed has started a flush
+	needed   atomic.Uint64         // how many records the running flush needs on disk
+	flushes  atomic.Uint64         // the number of flushes that have ended
+	flushErr atomic.Pointer[error] // the result of the last flush
 
 	death struct {
 		sync.Once
@@ -103,7 +101,7 @@ func (s *Store) open() error {
 	if err != nil {
 		return errors.Join(err, db.Close())
 	}
-	s.sample()
+	s.measure()
 	return nil
 }
 
@@ -167,8 +165,7 @@ func (s *Store) setFormat(version uint32) error {
 // committed counts the bytes of a commit. It starts a flush when the records that are only in memory have the size of a memtable.
 func (s *Store) committed(bytes int) error {
 	s.dirty.Store(true)
-	// The metrics cost about ten microseconds. Once for each sixteenth of a memtable is cheap, and accurate enough.
-	if s.unsampled.Add(int64(bytes)) >= int64(s.opts.MemTableBytes/16) {
+	if s.stall.unsampled.Add(int64(bytes)) >= s.sampleBytes() {
 		s.sample()
 	}
 	if s.records.Pending() < int64(s.opts.MemTableBytes) {
@@ -177,29 +174,6 @@ func (s *Store) committed(bytes int) error {
 		return s.StartFlush()
 	}
 	return nil
-}
-
-// sample checks how close the engine is to stalling writes.
-func (s *Store) sample() {
-	s.unsampled.Store(0)
-	var m *pebble.Metrics
-	if s.await(func() { m = s.db.Metrics() }) != nil {
-		return
-	}
-	// The engine stalls when, at a rotation, the memtables reach the limit together. Until the
-	// next sample it may rotate once, and more often in a new store with small memtables. The
-	// growth is at most two full ones.
-	room := int64(memTableStop*s.opts.MemTableBytes) - int64(m.MemTable.Size)
-	s.tight.Store(room < 2*int64(s.opts.MemTableBytes) || m.Levels[0].Sublevels >= l0Stop-1)
-}
-
-// MayStall reports whether a Commit of up to a quarter of a memtable may block. If so, the Commit should run on a
-// goroutine that no other goroutine waits for. MayStall is cheap enough for every batch.
-func (s *Store) MayStall() bool {
-	if s.tight.Load() && s.unsampled.Load() >= int64(s.opts.MemTableBytes/16) && s.alive() == nil {
-		s.sample() // a flush has ended since
-	}
-	return s.stalled.Load() || s.tight.Load() || s.records.Pending() > int64(memTableStop/2*s.opts.MemTableBytes)
 }
 
 // StartFlush starts a flush of all committed batches, and does not wait for it. Options.OnFlush is
@@ -224,6 +198,7 @@ func (s *Store) startFlush() (done <-chan struct{}, err error) {
 		s.dirty.Store(true)
 		return nil, fmt.Errorf("store: flush: %w", failed)
 	}
+	s.sample() // the flush has queued a memtable, however empty it was
 	return flushed, nil
 }
 
@@ -357,6 +332,7 @@ func (s *Store) abandon() error {
 // closeFiles closes the engine and the segments. If sealed is set, it seals the newest segment.
 func (s *Store) closeFiles(sealed bool) error {
 	s.tidying.stop()
+	s.stall.samplers.Wait()
 	return errors.Join(s.db.Close(), s.records.Close(sealed))
 }
 

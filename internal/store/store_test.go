@@ -427,17 +427,17 @@ func TestMayStall(t *testing.T) {
 	held.Store(true)
 	value := strings.Repeat("v", 10_000)
 	commits := int64(0)
-	for ; !s.MayStall(); commits++ {
+	for ; !settledMayStall(s); commits++ {
 		put(t, s, commits+1, value)
 		require.Less(t, commits, int64(1000))
 	}
-	require.False(t, s.stalled.Load(), "no commit has waited")
+	require.False(t, s.stall.stalled.Load(), "no commit has waited")
 	require.Greater(t, commits, int64(100))
 	held.Store(false)
 	close(hold)
 	require.NoError(t, s.Flush())
 	put(t, s, commits+1, value)
-	require.False(t, s.MayStall())
+	require.Eventually(t, func() bool { return !s.MayStall() }, time.Minute, time.Millisecond)
 	require.NoError(t, s.Close())
 }
 
