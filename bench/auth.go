@@ -250,7 +250,8 @@ func (b *suite) loginFlood(ctx context.Context) ([]figure, error) {
 	return []figure{reads, login, cpu, names}, nil
 }
 
-// refusals compares the time to refuse a wrong password with that for an unknown name.
+// refusals measures the median times to refuse a wrong password and an unknown name. It returns the longer divided
+// by the shorter.
 func (b *suite) refusals(ctx context.Context, s *server) ([]float64, error) {
 	d, err := dial(s.addr, 1, 1)
 	if err != nil {

@@ -21,7 +21,7 @@ const (
 	pathKeepAlive = "/etcdserverpb.Lease/LeaseKeepAlive"
 )
 
-// leases measures keep-alives, and very many leases that end at the same time.
+// leases measures keep-alives, and the simultaneous expiry of 100,000 leases.
 func (b *suite) leases(ctx context.Context) (results, error) {
 	servers, err := b.open(ctx, b.ours, b.peer)
 	defer func() { closeAll(servers) }()

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// loginBatch is a number of logins that are sent at once. A sample is the median time of
-// several batches.
+// loginBatch describes a batch of concurrent logins. A sample sends the batch repeats times and takes the median
+// time.
 type loginBatch struct {
 	id      string
 	logins  int

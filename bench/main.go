@@ -35,9 +35,9 @@ type options struct {
 	kills  int
 }
 
-// clientGarbage is the growth of this process's heap between two garbage collections, in
-// percent. With Go's default of 100, a thousand streams caused garbage collection for a quarter
-// of the time. It ran on the two cores that the servers also use, and dominated the p99.
+// clientGarbage is the growth of this process's heap between two garbage collections, in percent. With Go's default
+// of 100, a thousand streams caused garbage collection for a quarter of the time. The collector ran on the two
+// cores that the servers also use, and dominated the p99.
 const clientGarbage = 1600
 
 func main() {
@@ -96,7 +96,7 @@ func parse(args []string) (options, error) {
 	return o, nil
 }
 
-// scaled returns a number of requests, which is lower in a quick run.
+// scaled returns n, or a twentieth of n (at least 1) in a quick run.
 func (o options) scaled(n int) int {
 	if o.quick {
 		return max(1, n/20)
@@ -104,8 +104,7 @@ func (o options) scaled(n int) int {
 	return n
 }
 
-// run measures everything and prints the report. ok is false if the budget was requested and
-// missed.
+// run measures the selected parts and prints the report. ok is false if the budget was requested and missed.
 func run(ctx context.Context, o options) (ok bool, err error) {
 	b, err := newSuite(ctx, o)
 	if err != nil {

@@ -98,7 +98,8 @@ func scale(n int, goal, cpu time.Duration) int {
 	return int(1.25 * float64(n) * float64(goal) / float64(max(cpu, tick)))
 }
 
-// sample runs the load once and adds the CPU time of the server and of the machine.
+// sample runs the load once and records the server's CPU time and the share of the machine that other processes
+// used.
 func (m *meter) sample(ctx context.Context, l load, s *server, turn, n int) (sample, error) {
 	if err := ctx.Err(); err != nil {
 		return sample{}, err

@@ -111,9 +111,9 @@ func newServer(dir string, k kind) (*server, error) {
 	return s, nil
 }
 
-// childAttr protects the children from the terminal's interrupt, because this process stops them
-// itself. If this process dies, the kernel kills them. The kernel does so when the thread that created
-// the child exits, but Go ends a thread only if a goroutine exits while locked to it.
+// childAttr protects the children from the terminal's interrupt, because this process stops them itself. If this
+// process dies, the kernel kills them. Strictly, Pdeathsig fires when the thread that created the child exits. That
+// is safe, because Go ends a thread early only if a goroutine exits while locked to it.
 func childAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
@@ -222,7 +222,7 @@ func (s *server) memory() (memory, error) {
 	return m, err
 }
 
-// stop stops the server with a signal, as an operator would.
+// stop stops the server with SIGTERM. After a minute it kills the server and returns an error.
 func (s *server) stop() error {
 	if err := s.running(); err != nil {
 		return err

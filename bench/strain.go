@@ -352,7 +352,7 @@ func shout(c net.Conn, body []byte, streams uint32) error {
 	return err
 }
 
-// headerBlock encodes header fields without HPACK's table, so that each is independent.
+// headerBlock encodes header fields without HPACK's dynamic table, so that no block depends on an earlier one.
 type headerBlock struct{ b []byte }
 
 func (h *headerBlock) Write(p []byte) (int, error) { h.b = append(h.b, p...); return len(p), nil }

@@ -53,7 +53,7 @@ func (b *suite) wiped(ctx context.Context) (results, error) {
 	return results{Figures: figures}, ctx.Err()
 }
 
-// replaceMembers replaces one follower of a cluster after the other.
+// replaceMembers starts and fills a cluster, and replaces one follower in each turn, alternating between the two.
 func (b *suite) replaceMembers(ctx context.Context) (values [][3]float64, err error) {
 	servers, err := b.openCluster(ctx, ourName, b.ourBinary)
 	defer func() { closeAll(servers) }()
