@@ -105,7 +105,7 @@ type message[R any] interface {
 	proto.Message
 }
 
-// call makes an RPC on any endpoint.
+// call makes an RPC on any endpoint. A Leasing client may answer it from its cache instead.
 func call[R any, M message[R]](ctx context.Context, c *Client, m method, req proto.Message) (*R, error) {
 	if c.leases != nil {
 		res, leased, err := c.leases.call(ctx, c, m, req)

@@ -22,7 +22,7 @@ import (
 // ErrClosed is returned by calls of a Client that was closed.
 var ErrClosed = errors.New("client: closed")
 
-// reconnect is how long a Client waits between attempts to reach an endpoint.
+// reconnect is the backoff between attempts to reach an endpoint.
 var reconnect = backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 3 * time.Second}
 
 // spread is the gRPC service config that selects the client's load balancing policy.

@@ -62,7 +62,8 @@ type Config struct {
 
 	// DialOptions are further options for grpc-go.
 	DialOptions []grpc.DialOption
-	// Logger gets a warning for each retry of a call and, at debug level, for each call. The default is no log.
+	// Logger receives a warning for each retry of a call, and a debug entry for each attempt. The default is no
+	// log.
 	Logger *zap.Logger
 }
 

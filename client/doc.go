@@ -50,6 +50,7 @@
 //   - The token was refused, and a new login has succeeded: errs.InvalidAuthToken,
 //     errs.AuthOldRevision, errs.UserEmpty.
 //
-// All other errors are returned. The caller must decide whether a write may happen twice. A
-// transaction that compares revisions can always be repeated.
+// All other errors are returned. The caller must decide whether a write may happen twice. A transaction is safe to
+// repeat if its own writes make its condition false, for example if it compares the ModRevision of a key that it
+// puts.
 package client

@@ -36,8 +36,8 @@ func (e *ended) Unwrap() error { return e.why }
 // closing is gRPC's text for a connection that this process has closed.
 const closing = "grpc: the client connection is closing"
 
-// translate converts an error of gRPC for callers: to one of package errs, the error
-// of the ended context, or ErrClosed. Any other status stays as it is.
+// translate converts a gRPC error to an error of package errs, a context error, or ErrClosed. It returns any other
+// status unchanged.
 func translate(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

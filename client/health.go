@@ -102,9 +102,10 @@ func (c *Client) try(ctx context.Context, m method) *attempt {
 	return a
 }
 
-// check probes the member of an unanswered call. If the member is unhealthy, check marks it doubtful and, if the call
-// is a read, cancels the attempt so that it can be retried at another member. Otherwise check runs again when the
-// call has waited twice as long, because a partitioned member still reports a leader for an election timeout.
+// check probes the member of an unanswered call. If the member is unhealthy, check marks it doubtful and, if the
+// call is a read, cancels the attempt so that it can be retried at another member. If the member is healthy, check
+// runs again when the call has waited twice as long, because a partitioned member still reports a leader for an
+// election timeout.
 func (a *attempt) check() {
 	h := a.route.taken.Load()
 	well := h == nil || a.c.isWell(a.ctx, h, !a.m.local)

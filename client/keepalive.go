@@ -62,7 +62,8 @@ type kept struct {
 // lifeOf converts a TTL in seconds to a Duration, capped to avoid overflow.
 func lifeOf(seconds int64) time.Duration { return time.Duration(min(seconds, 1<<33)) * time.Second }
 
-// keep starts to keep a lease alive. Without an answer, the lease expires at deadline.
+// keep starts to keep a lease alive. If no answer arrives by deadline, the lease counts as expired. deadline is
+// ignored if the lease is already being kept alive.
 func (k *keeper) keep(ctx context.Context, c *Client, id LeaseID, deadline time.Time) (<-chan *LeaseKeepAliveResponse, error) {
 	out := make(chan *LeaseKeepAliveResponse, keepAliveBuffer)
 	k.mu.Lock()
@@ -94,7 +95,8 @@ func (k *keeper) wake() {
 	}
 }
 
-// leave removes a channel after the end of its context.
+// leave closes and removes a caller's channel when the caller's context has ended. It drops the lease if no other
+// caller is left.
 func (k *keeper) leave(id LeaseID, out chan *LeaseKeepAliveResponse) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -166,7 +168,7 @@ func (k *keeper) routineKeep(c *Client) {
 			defer timer.Stop()
 			select {
 			case <-timer.C:
-			case <-k.look: // a lease was added, or none is left
+			case <-k.look: // a lease was added or removed
 			}
 		})
 		pause = min(2*pause, lastPause)
@@ -200,7 +202,7 @@ func (k *keeper) expel(c *Client) {
 	}
 }
 
-// meanwhile runs do, which may block, and drops the leases that expire meanwhile.
+// meanwhile calls the function do and waits for it to return. During the wait it keeps dropping expired leases.
 func (k *keeper) meanwhile(do func()) {
 	done := make(chan struct{})
 	go func() {
@@ -339,7 +341,8 @@ func (k *keeper) due(now time.Time) (ids []LeaseID, wait time.Duration) {
 	return ids, max(wait, shortestLook)
 }
 
-// again makes all leases due at once for a new stream. Requests on the old one may be lost.
+// again makes all leases due immediately. It is called for each new stream, because requests on the previous stream
+// may have been lost.
 func (k *keeper) again() {
 	k.mu.Lock()
 	defer k.mu.Unlock()

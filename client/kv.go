@@ -106,8 +106,8 @@ func (c *Client) Execute(ctx context.Context, request proto.Message) (proto.Mess
 	return nil, fmt.Errorf("client: Execute: %T is no request of the service KV", request)
 }
 
-// methodOfTxn returns the method of a transaction. One that only reads may be repeated. If all its reads are
-// serializable, a member answers it without a leader.
+// methodOfTxn returns the method of a transaction. One that only reads may be repeated. If it consists only of
+// serializable gets, without nested transactions, a member answers it without a leader.
 func methodOfTxn(r *etcdserverpb.TxnRequest) method {
 	reads, local := true, true
 	for _, list := range [...][]*etcdserverpb.RequestOp{r.GetSuccess(), r.GetFailure()} {

@@ -140,9 +140,10 @@ func WithGranted(asked time.Time, seconds int64) KeepAliveOption {
 	return func(o *keepAliveOptions) { o.deadline = asked.Add(lifeOf(seconds)) }
 }
 
-// KeepAlive renews a lease three times in each TTL, even if connections and members are lost. The channel delivers the
-// responses; they are dropped while it is full. It is closed when ctx or the lease ends, when a whole TTL passes
-// without an answered renewal, or when the user may not write all keys of the lease.
+// KeepAlive renews a lease three times in each TTL, even if connections and members are lost. The channel delivers
+// the responses; they are dropped while it is full. It is closed when ctx or the lease ends, when the client is
+// closed, or when a whole TTL passes without an answered renewal. It is also closed if the user lacks write
+// permission for any key of the lease.
 func (c *Client) KeepAlive(ctx context.Context, id LeaseID, options ...KeepAliveOption) (<-chan *LeaseKeepAliveResponse, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, &ended{err, ""}

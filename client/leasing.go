@@ -17,10 +17,10 @@ import (
 const (
 	// leasingTTL is the TTL of the lease for cached keys, in seconds.
 	leasingTTL = 15
-	// maxLeased bounds the cached keys. Further ones are read from the cluster.
+	// maxLeased bounds the number of cached and contested keys together. Further keys are read from the cluster.
 	maxLeased = 100_000
-	// leasedFor is how long a cached value is used before it is read again. It bounds staleness after a write
-	// that bypasses Leasing.
+	// leasedFor is how long a cached value is used before it is read again. It bounds staleness after a write that
+	// bypasses Leasing. It is also the pause before another attempt to cache a key that is missing or has a lease.
 	leasedFor = 10 * time.Second
 	// contested is how long a key stays uncached after this client has lost its leasing key or failed to create it.
 	contested = 2 * time.Second
@@ -37,20 +37,20 @@ const (
 //	res, err := cached.Get(ctx, "config/color") // a request
 //	res, err = cached.Get(ctx, "config/color")  // none
 //
-// For each cached key the client owns a key below prefix, its leasing key, with a lease. Before another
-// client writes the cached key, it asks the owner to drop the value and delete the leasing key. If the
-// owner does not answer, the write waits until the lease ends, at most 15 seconds. So a cache is for
-// keys that are read often and written seldom.
+// For each cached key the client owns a key below prefix, its leasing key, with a lease. Before another client
+// writes the cached key, it asks the owner to drop the value and delete the leasing key. If the owner does not
+// answer, the write waits until the lease expires; its TTL is 15 seconds. So a cache is for keys that are read
+// often and written seldom.
 //
 // Reads stay linearizable as long as all clients that write the keys do so through Leasing with the same
 // prefix, or through "etcd grpc-proxy" with that prefix as --experimental-leasing-prefix. Other writes
 // are seen up to ten seconds late. These guarantees assume that the clock of this machine does not
 // stand still while the program runs.
 //
-// The cache answers single-key reads at the current revision, if the key exists and is not attached to
-// a lease. Such an answer has the Header of the response from which the value was cached. All other
-// calls go to the cluster. With an empty prefix nothing is cached, because leasing keys could not be
-// told from other keys. Users need read and write permission for the leasing keys, too.
+// The cache answers single-key reads at the current revision, if the key exists and is not attached to a lease.
+// Such an answer has the Header of the response from which the value was cached. All other calls go to the cluster.
+// With an empty prefix nothing is cached, because leasing keys would be indistinguishable from other keys. Users
+// need read and write permission for the leasing keys, too.
 func (c *Client) Leasing(prefix string) (cached *Client, release func()) {
 	return c.leasing(prefix, leasingTTL)
 }
@@ -249,7 +249,7 @@ func (l *leasing) take(ctx context.Context, id LeaseID, events []*Event) {
 			l.drop(key, e.Kv.ModRevision)
 		case LeaseID(e.Kv.Lease) == id && string(e.Kv.Value) == revokeValue:
 			l.drop(key, e.Kv.ModRevision)
-			l.c.tasks.Go(func() { _ = l.giveUp(ctx, e.Kv) }) // if it fails, the lease has ended
+			l.c.tasks.Go(func() { _ = l.giveUp(ctx, e.Kv) }) // after an error, the leasing key may remain
 		}
 	}
 }

@@ -150,8 +150,8 @@ func (w ownWrite) created(end []byte) int64 {
 	return w.revision
 }
 
-// beginWrite drops the cached values of keys that will be written. It returns the keys that this client has
-// cached.
+// beginWrite drops the cached values of the single keys among spans; it skips ranges. It returns a write for each
+// of those keys whose leasing key this client owns.
 func (l *leasing) beginWrite(spans []span) map[string]ownWrite {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,7 +194,8 @@ func (l *leasing) nameOfEnd(end []byte) []byte {
 	return l.name(end)
 }
 
-// revoke makes the owners of all leasing keys in an answer delete them, and waits for that.
+// revoke asks the owner of each leasing key in res to delete it, and waits for the deletions. It deletes this
+// client's own leasing keys directly.
 func (l *leasing) revoke(ctx context.Context, c *Client, res *TxnResponse) error {
 	l.mu.Lock()
 	id := l.mu.lease

@@ -19,8 +19,8 @@ const (
 	EventDelete = mvccpb.Event_DELETE
 )
 
-// WatchResponse has the next events of a watch, in order. The events of one revision are never split
-// across responses. Responses without events report the progress or the end of the watch.
+// WatchResponse has the next events of a watch, in order. The events of one revision are never split across
+// responses. Responses without events report the creation, the progress or the end of the watch.
 type WatchResponse struct {
 	Header *ResponseHeader
 	Events []*Event
@@ -50,17 +50,15 @@ func (r *WatchResponse) IsProgressNotify() bool {
 // WatchChan delivers the responses of a watch.
 type WatchChan <-chan WatchResponse
 
-// Watch watches key, or the range that an option spans from it. It begins at WithRev, or else when a
-// member has created the watch. Each event is delivered once, in the order of revisions, and none is
-// left out. If a connection or a member is lost, the watch continues after the last revision that
-// it has delivered. If it cannot continue, because the history was compacted (errs.Compacted) or a
-// permission is missing, the last response is Canceled and has the error. When ctx ends, the channel
-// is closed.
+// Watch watches a key, or a range of keys with WithPrefix, WithRange or WithFromKey. It begins at WithRev, or else
+// when a member has created the watch. Each event is delivered once, in the order of revisions, and none is left
+// out. If a connection or a member is lost, the watch continues after the last revision that it has delivered. If
+// it cannot continue, because the history was compacted (errs.Compacted) or a permission is missing, the last
+// response is Canceled and has the error. When ctx ends, the channel is closed.
 //
-// Watches with the same outgoing metadata share a stream, up to 1,000 watches per stream. Only the
-// cancellation and the outgoing metadata of ctx reach the member. A watch that is not read does not
-// delay others. The client buffers up to 256 KiB of events for it, and requests later events once the
-// buffered ones have been read.
+// Watches with the same outgoing metadata share a stream, up to 1,000 watches per stream. Only the cancellation and
+// the outgoing metadata of ctx reach the member. A watch that is not read does not delay others. The client buffers
+// its events until they exceed 256 KiB, and requests later events once the buffered ones have been read.
 func (c *Client) Watch(ctx context.Context, key string, options ...OpOption) WatchChan {
 	op := newOp(kindWatch, key, options)
 	if op.err != nil {

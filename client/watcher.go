@@ -6,7 +6,8 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// maxUnread is how many bytes of responses the client keeps for a watch that is not read.
+// maxUnread limits the bytes of unread responses of a watch. The response that exceeds the limit is still queued,
+// and the watch is then canceled at the member until the queue has drained.
 const maxUnread = 256 << 10
 
 // watcher is one watch. Its fields below out are guarded by watches.mu.

@@ -83,9 +83,9 @@ type watchStream struct {
 	creating *watcher           // has a pending create request; only one is sent at a time
 	cancels  []int64            // to be canceled
 	progress bool               // a progress request is to be sent once all watches are open
-	asked    bool               // there was no progress response since the last request
+	asked    bool               // a progress request was sent and is unanswered
 	taken    bool               // the present gRPC stream has created a watch, so its token is valid
-	moved    bool               // the present gRPC stream has delivered something
+	moved    bool               // the present gRPC stream has advanced a watch or reported progress
 }
 
 func (s *watchStream) wakeSender() {
@@ -210,8 +210,8 @@ const leaderlessTime = 10 * time.Second
 // follow runs all watches on a new gRPC stream until that ends. It returns the final s.taken and s.moved.
 //
 // A partitioned member delivers no events. With several endpoints the stream therefore requires a leader, so that
-// such a member ends it. leaderless lifts that requirement when no member has had a leader for a while. The stream
-// can then at least deliver past events.
+// such a member ends it. leaderless lifts that requirement, so that the stream can at least deliver past events.
+// The caller sets it if the last attempt found no leader and the backoff has reached lastPause.
 func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, err error) {
 	var r route
 	ctx, cancel := context.WithCancel(context.WithValue(s.ctx, routeKey{}, &r))

@@ -29,9 +29,9 @@ type Config struct {
 	// Flags are further settings, as on the command line of the program etcd. The flags for log output
 	// have no effect; see Logger.
 	Flags []string
-	// ClientListeners serve clients in addition to those of NewClient. They replace the flag
-	// --listen-client-urls. Their addresses are published unless --advertise-client-urls is given. A
-	// listener on a wildcard address needs that flag for clients on other machines. They use TLS if
+	// ClientListeners accept client connections, in addition to the in-memory connections of NewClient. They
+	// replace the flag --listen-client-urls. Their addresses are published unless --advertise-client-urls is given.
+	// A listener on a wildcard address needs that flag for clients on other machines. The listeners use TLS if
 	// --cert-file or --auto-tls is given. The member closes them, unless Start returns an error.
 	ClientListeners []net.Listener
 	// PeerListeners serve the other members of the cluster in the same way. They replace the flag
@@ -217,7 +217,8 @@ func (m *Member) NewClient(ctx context.Context, config client.Config) (*client.C
 	return client.New(ctx, config)
 }
 
-// dial connects to this member over memory, and to the addresses of others as usual.
+// dial opens an in-memory connection if address names this member's in-process listener. It dials any other address
+// as usual.
 func (m *Member) dial(ctx context.Context, address string) (net.Conn, error) {
 	path, unix := strings.CutPrefix(address, "unix:")
 	switch {

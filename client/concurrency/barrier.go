@@ -169,7 +169,7 @@ func (b *DoubleBarrier) Leave(ctx context.Context) error {
 	return nil
 }
 
-// tryLeave reports whether the round is over. It ends the round if all members have left.
+// tryLeave reports whether the round is over. It ends the round if all participants have left.
 func (b *DoubleBarrier) tryLeave(ctx context.Context) (done bool, revision int64, err error) {
 	res, err := b.s.client.Txn().
 		If(client.Compare(client.CreateRevision(b.members+"/"), "=", 0).WithPrefix()).

@@ -38,9 +38,10 @@ func ResumeElection(s *Session, name, key string, rev int64) *Election {
 	return &Election{s: s, name: name, won: &recipe.Leadership{Name: []byte(name), Key: []byte(key), Revision: rev, Lease: int64(s.lease)}}
 }
 
-// Campaign blocks until the session leads, and proclaims value. Sessions are elected in the order of
-// their calls. If ctx ends, the session stops being a candidate. A failed Campaign does not end a
-// leadership that the session already has, but the value may then be either the old one or the new one.
+// Campaign blocks until the session leads, and proclaims value. Sessions are elected in the order of their calls.
+// If ctx ends, the session stops being a candidate, unless another of its Elections with this name leads or is
+// campaigning. A failed Campaign does not end a leadership that the session already has, but the value may then be
+// either the old one or the new one.
 func (e *Election) Campaign(ctx context.Context, value string) error {
 	if err := ctx.Err(); err != nil {
 		return err

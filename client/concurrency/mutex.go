@@ -31,9 +31,9 @@ type Mutex struct {
 // NewMutex returns the lock with this name. It is not held.
 func NewMutex(s *Session, name string) *Mutex { return &Mutex{s: s, name: name} }
 
-// Lock blocks until the session holds the lock. Sessions get it in the order of their calls. If ctx
-// ends, the session leaves the queue before Lock returns. A failure to leave is included in the
-// error.
+// Lock blocks until the session holds the lock. Sessions get it in the order of their calls. If ctx ends, the
+// session leaves the queue before Lock returns, unless another of its Mutexes holds or awaits the lock. A failure
+// to leave is included in the error.
 func (m *Mutex) Lock(ctx context.Context) error { return m.get(ctx, recipe.Lock) }
 
 // TryLock is like Lock, but returns ErrLocked instead of waiting.

@@ -5,13 +5,12 @@ import "context"
 // RWMutex is a lock that can be held by any number of readers or by one writer. It must be used by one
 // goroutine at a time.
 //
-// Readers and writers of different sessions get the lock in the order of their calls, so a stream of
-// readers does not keep a writer waiting forever. Within a session, all RWMutexes of one name share its
-// place among the readers and its place among the writers, as Mutexes do. A session that holds the lock
-// for reading and asks for it for writing waits for itself.
+// Readers and writers of different sessions get the lock in the order of their calls, so a stream of readers does
+// not keep a writer waiting forever. Within a session, all RWMutexes of one name share its place among the readers
+// and its place among the writers, as Mutexes do. A read lock cannot be upgraded: if a session calls Lock while it
+// holds the read lock, the call waits for that read lock, too.
 //
-// As with a Mutex, a process may lose the lock without noticing. A writer can protect what it changes with
-// Revision.
+// As with a Mutex, a process may lose the lock without noticing. A writer can use Revision as a fencing token.
 type RWMutex struct{ read, write *Mutex }
 
 // NewRWMutex returns the lock with this name. It is not held. The name must not be that of a Mutex

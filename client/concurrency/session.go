@@ -55,7 +55,7 @@ func (s *Session) forget(name string) bool {
 	return true
 }
 
-// ticket returns the recipe.Ticket for a call. The call must already be counted by use.
+// ticket returns the recipe.Ticket for a call. The caller must have called s.use(name).
 func (s *Session) ticket(name, value string) recipe.Ticket {
 	return recipe.Ticket{
 		Name: []byte(name), Lease: int64(s.lease), Value: []byte(value), Go: func(do func()) { s.tasks.Go(do) }, Session: s.alive,
@@ -128,7 +128,8 @@ func (s *Session) lost(key []byte, created int64) bool {
 	return err == nil && (len(res.Kvs) == 0 || res.Kvs[0].CreateRevision != created)
 }
 
-// leaveTimeout bounds the requests that are made after a call was cancelled.
+// leaveTimeout bounds the requests that ignore the caller's context: the cleanup after a failed or cancelled call,
+// and the removal of an item from a queue.
 const leaveTimeout = 5 * time.Second
 
 // unuse removes a user of the session's key for a name, and deletes the key if it was the last one. An

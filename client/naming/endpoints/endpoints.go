@@ -138,7 +138,7 @@ func (m *manager) List(ctx context.Context) (Key2EndpointMap, error) {
 	return all, err
 }
 
-// list returns all endpoints and their revision.
+// list returns all endpoints and the revision of the read.
 func (m *manager) list(ctx context.Context, opts ...client.OpOption) (Key2EndpointMap, int64, error) {
 	res, err := m.client.Get(ctx, m.prefix, append(opts, client.WithPrefix())...)
 	if err != nil {
