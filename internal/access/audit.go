@@ -17,7 +17,7 @@ import (
 	"etcd.alt/internal/watch"
 )
 
-// auditedCall marks a call for which an audit record is written at its end.
+// auditedCall is the user data of an audited call. Its record is written to the audit log when the call ends.
 type auditedCall struct {
 	cached *cachedAuth // the result of the access check
 
@@ -28,7 +28,8 @@ type auditedCall struct {
 // authenticatePath is the only method that is audited although it has no access rules.
 const authenticatePath = "/etcdserverpb.Auth/Authenticate"
 
-// beginAudit marks a call if the audit log records such calls.
+// beginAudit stores a new auditedCall as the call's user data. It does nothing if auditing is disabled, or if the
+// method is open to all callers and is not Authenticate.
 func (g *Guard) beginAudit(required methods.Access, a CallInfo) {
 	if g.c.Audit == nil || required == methods.Open && a.Path() != authenticatePath {
 		return
@@ -38,7 +39,8 @@ func (g *Guard) beginAudit(required methods.Access, a CallInfo) {
 	a.SetUserData(m)
 }
 
-// cachedAuthIn returns the result of the access check from the mark of a call.
+// cachedAuthIn returns the validated token that cacheAuth stored in a call's user data or header cache, or nil if
+// there is none.
 func cachedAuthIn(mark any) *cachedAuth {
 	switch m := mark.(type) {
 	case *cachedAuth:

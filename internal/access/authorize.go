@@ -31,8 +31,8 @@ func (g *Guard) checkRule(required methods.Access, v *machine.View, c Credential
 	return errs.PermissionDenied
 }
 
-// canValidate reports whether this member has applied enough to validate the caller's
-// credential; see errBehind.
+// canValidate reports whether this member has applied enough of the log to validate the caller's credential; see
+// errBehind.
 func (g *Guard) canValidate(required methods.Access, v *auth.View, c Credential) bool {
 	if required == methods.Open || required == methods.PerMessage {
 		return true

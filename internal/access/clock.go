@@ -17,8 +17,8 @@ type reading struct {
 	engine time.Duration
 }
 
-// read returns the arrival time of a call, or the current time if call is nil. If the function other is
-// not nil, read returns its result instead.
+// read returns the arrival time of a call, or the current time if call is nil. If other is non-nil, read returns
+// other() instead.
 func (c *clock) read(other func() time.Time, call *rpc.Call) time.Time {
 	if other != nil {
 		return other()

@@ -1,9 +1,9 @@
 // Package access decides whether a call may be served: whether this member can answer at
 // present, and whether the caller has permission. It also writes the audit log.
 //
-// Package methods lists the access that each method requires. Permissions for keys are checked
-// by the methods themselves, with CallerPermissions. This member may lag behind the cluster. So
-// before a call is denied, the check is repeated after a read barrier.
+// Package methods lists the access that each method requires. Permissions for keys are checked by the methods
+// themselves, with CallerPermissions. If a check denies permission and this member may lag behind the cluster, the
+// check is repeated after a read barrier.
 package access
 
 import (

@@ -42,7 +42,7 @@ type Credential struct {
 	// nil for none. For this call, the token remains valid after it expires, but not after it is
 	// withdrawn.
 	lasting *token.Token
-	// audited is the call's mark for the audit log; nil for none.
+	// audited holds the call's audit record; nil if the call is not audited.
 	audited *auditedCall
 }
 
@@ -108,7 +108,7 @@ func (g *Guard) UserName(a CallInfo) string {
 // emptyToken stands for a token that was sent and is empty. It is never valid.
 const emptyToken = "-"
 
-// connState has the last token of a connection. NewConnState creates it.
+// connState caches the token that was last validated on a connection. NewConnState creates it.
 type connState struct{ last atomic.Pointer[cachedAuth] }
 
 // cachedAuth is a token that was valid in a view. It does not keep the view in memory: a connection may
@@ -199,8 +199,8 @@ func (g *Guard) validateToken(v *auth.View, c Credential, caughtUp bool) (*cache
 	return known, nil
 }
 
-// Permissions returns the permissions of a caller in a view that is not older than the call: the
-// access check or PermissionsAfterBarrier has waited for that. Error: errs.InvalidAuthToken.
+// Permissions returns the permissions of a caller in v. It does not wait for this member to catch up with the
+// token; the access check or PermissionsAfterBarrier must have done so. Error: errs.InvalidAuthToken.
 func (g *Guard) Permissions(v *machine.View, c Credential) (machine.Rights, error) {
 	by := machine.Rights{Auth: v.Auth, Leases: v.Leases}
 	var err error

@@ -16,8 +16,8 @@ type WatchAuth struct {
 	hub *watch.Stream
 
 	mu sync.Mutex
-	// user is the caller's user, or "" until a check needs it. made is the auth revision at
-	// which that user was created.
+	// user is the caller's user, or "" until a check needs it. The field made is the auth revision at which that
+	// user was created.
 	user string
 	made uint64
 	// permissions are the user's permissions at the last check.

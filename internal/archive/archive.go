@@ -23,7 +23,7 @@ type Archive struct {
 	failure string      // the last logged failure, or ""; only routine uses it
 }
 
-// Start continues the archive of a member, as NewWriter does.
+// Start creates a Writer with NewWriter and runs it in the background.
 func Start(o Options, log []*raftpb.Entry, applied uint64) *Archive {
 	a := &Archive{Writer: NewWriter(o, log, applied), stop: make(chan struct{}), wake: make(chan struct{}, 1)}
 	a.wake <- struct{}{}
