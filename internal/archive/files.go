@@ -103,8 +103,8 @@ func remove(fs vfs.FS, path string) error {
 	return nil
 }
 
-// oldestNeeded returns the index in bases of the newest base that is older than the retention, or 0. A base with
-// a timestamp from a wrong clock neither causes nor prevents the deletion of others.
+// oldestNeeded returns the index in bases of the newest base that is older than the retention, or 0. To
+// tolerate a wrong clock, it skips bases that are dated in the future or earlier than a preceding base.
 func oldestNeeded(bases []base, now time.Time, retention time.Duration) (place int) {
 	var newest, last time.Time
 	for _, b := range bases {

@@ -27,7 +27,7 @@ const (
 
 // Owner identifies a process that writes an archive.
 type Owner struct {
-	// ID is unique to the process.
+	// ID is random. Each call of NewOwner generates a different one.
 	ID string `json:"id"`
 	// Boot is the boot ID of the operating system; "" if it is unknown.
 	Boot string `json:"boot,omitempty"`
@@ -148,7 +148,7 @@ func (o *ownership) admitLocked(is claim, locked bool) error {
 	case is == claim{}, is.Free, is.ID == o.self.ID:
 		return nil
 	case locked && (is.Boot != "" && is.Boot == o.self.Boot || isLocal(o.fs, o.dir)):
-		return nil // it ran on this machine, and its lock is free
+		return nil // the previous owner ran on this machine, and no longer holds the lock
 	}
 	now := o.now()
 	if is != o.mu.other {

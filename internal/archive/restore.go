@@ -49,11 +49,12 @@ func (m Moment) begin(bases []base) int {
 	return at
 }
 
-// Restored is the state that Restore has found.
+// Restored describes the state that Restore or Replay rebuilt.
 type Restored struct {
 	Revision int64
 	Index    uint64 // the last entry
-	// Time is when the last entry was applied. The archive may end before the moment that was asked for.
+	// Time is when the last entry was applied, or when the base was made if no entry was replayed. The
+	// archive may end before the requested moment.
 	Time time.Time
 	// Unread describes the unreadable tail of a file, if the archive ends there. The tail was being written, or is damaged.
 	Unread string
@@ -80,7 +81,7 @@ func because(unread string) string {
 	return ": " + unread
 }
 
-// RangeError is returned for a moment before the oldest state of the archive, or after the newest.
+// RangeError is returned for a moment before the oldest state of the archive, or for a revision after the newest.
 type RangeError struct {
 	Dir            string
 	Moment         Moment

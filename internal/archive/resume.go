@@ -47,9 +47,9 @@ func (w *Writer) foreignError() error {
 	return fmt.Errorf("%s has the archive of another member with the same ID: move it away, or give this member another --archive-dir", w.o.Dir)
 }
 
-// resume finds the end of the archive and prepares to append to it. If the archive has another
-// history, or predates the last repair, resume moves it aside and begins a new one. If another history
-// belongs to a process that was seen alive, resume returns an error instead.
+// resume finds the end of the archive and prepares to append to it. If the archive has another history, or
+// predates the last repair, resume moves it aside and begins a new one. If the archive has another history
+// and another process was seen using the folder, resume returns an error instead.
 func (w *Writer) resume() error {
 	if err := w.makeDir(); err != nil {
 		return err
@@ -183,7 +183,7 @@ func (w *Writer) continues(last *raftpb.Entry) bool {
 		return w.log.sums[index-first] == sum(last)
 	case w.owner.isContested(): // another member may have written it
 		return false
-	case n == 0: // the log is empty after a snapshot; one from a backup has a lower index than the archive
+	case n == 0: // the log is empty after a snapshot; a member restored from a backup is behind the archive
 		return index <= w.applied
 	}
 	return index < first

@@ -47,7 +47,8 @@ func (h header) line() ([]byte, error) {
 	return append(append([]byte(format), text...), '\n'), err
 }
 
-// record is an entry, and the time at which it was applied.
+// record is an entry, and the time at which it was applied. Entries that NewWriter queues from the member's
+// log carry the startup time instead.
 type record struct {
 	at    time.Time
 	entry *raftpb.Entry

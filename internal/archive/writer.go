@@ -31,7 +31,7 @@ type Options struct {
 	// Repair identifies the last repair of the state; see LastRepair. An archive that predates this repair
 	// is moved aside.
 	Repair string
-	// Owner identifies this process; a new one if its ID is "".
+	// Owner identifies this process. If its ID is "", NewWriter uses the result of NewOwner.
 	Owner Owner
 	// Now is the clock.
 	Now    func() time.Time
@@ -56,7 +56,7 @@ const (
 	baseEntries = 4 << 30
 	// baseRetry is the pause after a base that failed.
 	baseRetry = time.Minute
-	// entryBytes is the memory of an entry without its data.
+	// entryBytes is the estimated memory use of an entry, excluding its data.
 	entryBytes = 200
 )
 
@@ -76,7 +76,7 @@ type Writer struct {
 	}
 
 	// The goroutine that calls Write owns these fields.
-	log      checksums     // of the member's log at its start; cleared by resume
+	log      checksums     // of the member's log at startup; cleared by resume
 	applied  uint64        // the member's applied index when log was set
 	foreign  string        // the last file of an archive that belongs to another member; "" if there is none
 	next     uint64        // the index of the next entry to write; 0 before resume
@@ -106,7 +106,7 @@ func NewWriter(o Options, log []*raftpb.Entry, applied uint64) *Writer {
 	for n < len(log) && log[n].GetIndex() <= applied {
 		n++
 	}
-	w.wait(log[:n], min(size(log[:n]), maxWaiting/2)) // their size counts only in part: they are in memory anyway
+	w.wait(log[:n], min(size(log[:n]), maxWaiting/2)) // the count is capped: these entries are in memory anyway
 	return w
 }
 

@@ -24,8 +24,8 @@ import (
 type Options struct {
 	// Members are the members of the new cluster.
 	Members []member.Member
-	// BumpRevision is added to the revision of the snapshot. Clients that have seen later
-	// revisions of the old cluster then see no revision twice.
+	// BumpRevision is added to the revision of the snapshot. If the sum is at least the last revision of the
+	// old cluster, clients see no revision twice.
 	BumpRevision uint64
 	// MarkCompacted makes the restored revision the compacted one. Watches that ask for an earlier
 	// revision are cancelled, and their clients read the keys again.

@@ -36,8 +36,8 @@ type Snapshot struct {
 	work int    // since the last rest
 }
 
-// New prepares the snapshot of a store, for the version of etcd that this program is compatible
-// with. It reads the whole store once.
+// New prepares the snapshot of a store, for the version of etcd that this program is compatible with. It
+// scans the store once to compute the layout of the file.
 func New(s *store.Store) (*Snapshot, error) { return NewPaced(s, nil) }
 
 // NewPaced is New for a store of a running member. The callback rest, if set, is called regularly, both by NewPaced and
@@ -253,7 +253,8 @@ func (f *Snapshot) keys(put func(key, value []byte) error) error {
 	return f.markRevision(last, put)
 }
 
-// planKeys does the same as keys for the plan of the file. It reads only the entries of the records, which have the sizes.
+// planKeys replaces the method keys while the file is planned. It needs only the size of each record, which
+// it reads from Store.Entries.
 func (f *Snapshot) planKeys(w *bolt.Writer) error {
 	entries := f.store.Entries(store.Revision{}, store.Revision{})
 	defer entries.Close()

@@ -10,7 +10,7 @@
 // crashes on a damaged page.
 //
 // A file consists of pages of equal size. Pages 0 and 1 each hold a version of the meta
-// data; the newer valid one counts. It names the root: a B+ tree of buckets. Each bucket is
-// a B+ tree of keys and values. Integers have the byte order of the machine that wrote the
-// file; only little-endian files are supported.
+// data; the newer valid one is used. The meta data points to the root, a B+ tree of buckets.
+// Each bucket is a B+ tree of keys and values. Integers have the byte order of the machine that
+// wrote the file; only little-endian files are supported.
 package bolt

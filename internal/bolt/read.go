@@ -27,7 +27,7 @@ type File struct {
 func Open(from io.ReaderAt, size int64) (*File, error) {
 	f := &File{from: from}
 	found := false
-	// The offset of the second meta page is the unknown page size, so each size is tried.
+	// The second meta page begins one page into the file. The page size is not known yet, so each size is tried.
 	for at := int64(0); at <= maxPageSize; at = max(2*at, 1024) {
 		b := make([]byte, pageHeaderBytes+metaBytes)
 		if n, err := from.ReadAt(b, at); n < len(b) {

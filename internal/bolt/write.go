@@ -55,8 +55,8 @@ func layOut(w io.Writer, content func(*Writer) error) (Plan, error) {
 	return Plan{root: root, pages: b.next}, b.err
 }
 
-// Writer takes the content of a file: buckets, and in each the keys with their
-// values. Names and keys must ascend.
+// Writer receives the content of a file: the buckets, and the keys and values of each. Bucket names, and the
+// keys within a bucket, must be added in strictly ascending order.
 type Writer struct {
 	w       io.Writer // nil for a plan, which needs no values
 	next    uint64    // the id of the next page

@@ -47,10 +47,10 @@ const (
 	lockFile     = "lock" // of a data directory of this program
 )
 
-// FromUpstream converts the data that a member of upstream's etcd 3.4 or later has left in a data
-// directory. The member keeps its ID, its cluster, and all entries of its log. The old files stay
-// in the directory, under a name that is logged. Where there is no such data, nothing happens. A
-// conversion that was interrupted is repeated or completed.
+// FromUpstream converts the data that a member of upstream's etcd 3.4 or later has left in a data directory.
+// The member keeps its ID, its cluster, its state, and the log entries that it has not applied yet. The old
+// files stay in the directory, under a name that is logged. An interrupted conversion is repeated or
+// completed. If there is no such data, FromUpstream only cleans up after interrupted conversions.
 func FromUpstream(o Options) error {
 	c := newConversion(o)
 	if err := c.resume(); err != nil {
@@ -103,7 +103,7 @@ func (c *conversion) resume() error {
 	return c.FS.RemoveAll(c.path(completeDir))
 }
 
-// clean deletes the files of a conversion for upstream's etcd that was cut short. If another process has locked the
+// clean deletes the files that an interrupted ToUpstream has left. If another process has locked the
 // directory, the files may be in use and are kept.
 func (c *conversion) clean() error {
 	var left []string
@@ -119,7 +119,7 @@ func (c *conversion) clean() error {
 	}
 	lock, err := c.FS.Lock(c.path(lockFile))
 	if err != nil {
-		return nil // the start of the member reports it
+		return nil // the member reports the locked directory when it starts
 	}
 	for _, path := range left {
 		c.Logger.Info("deleting the files of a conversion that was cut short", zap.String("path", path))

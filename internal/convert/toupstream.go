@@ -20,10 +20,11 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// ToUpstream converts the data of a stopped member of this program for a version of upstream's etcd, such
-// as "3.7.0". The member keeps its ID, its cluster, and all entries of its log. The old files stay in the
-// directory, under a name that is logged. The new raft log is written into the data directory, even if
-// the old one was in --wal-dir.
+// ToUpstream converts the data of a stopped member of this program for a version of upstream's etcd, such as
+// "3.7.0". The member keeps its ID, its cluster, its state, and the log entries that it has not applied yet.
+// If there are such entries, target must be version.Storage. The old files stay in the directory, under a
+// name that is logged. The new raft log is written into the data directory, even if the old one was in
+// --wal-dir.
 func ToUpstream(o Options, target string) error {
 	c := newConversion(o)
 	if err := c.resume(); err != nil {
@@ -67,7 +68,7 @@ func ToUpstream(o Options, target string) error {
 	return errors.Join(err, lock.Close())
 }
 
-// removeReserve deletes the file that keeps space for a member of this program.
+// removeReserve deletes the file that reserves disk space for a member of this program.
 func (c *conversion) removeReserve() error {
 	if err := c.FS.Remove(c.path(space.ReserveFile)); !errors.Is(err, iofs.ErrNotExist) {
 		return err
