@@ -40,8 +40,7 @@ type Log struct {
 	told    uint64 // the value of dropped when it was last logged
 }
 
-// Open appends to the file at path. A new file can be read by its owner only. The caller must
-// call Close.
+// Open opens the file at path for appending. A new file is readable only by its owner. The caller must call Close.
 func Open(path string, logger *zap.Logger) (*Log, error) {
 	if logger == nil {
 		logger = zap.NewNop()
@@ -101,7 +100,8 @@ func (l *Log) Note(r Record) {
 	}
 }
 
-// Dropped returns the number of records that were not written.
+// Dropped returns the number of records that were not written. After a failed write the count may be too
+// high, because all buffered lines are counted.
 func (l *Log) Dropped() uint64 { return l.dropped.Load() }
 
 // Close writes all waiting records. Note must not be called after Close.

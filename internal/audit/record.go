@@ -40,7 +40,7 @@ type Range struct {
 	Long, LongEnd int
 }
 
-// AddKeys adds a range, up to the limit. Key and end are copied.
+// AddKeys adds a copy of a key or range. If the record already has mostKeys of them, AddKeys only increments More.
 func (r *Record) AddKeys(key, end []byte) {
 	if len(r.Keys) >= mostKeys {
 		r.More++

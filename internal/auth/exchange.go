@@ -25,8 +25,8 @@ func (u *User) stored() *authpb.User {
 	return &authpb.User{Name: []byte(u.Name), Password: u.Hash, Roles: u.Roles, Options: &authpb.UserAddOptions{NoPassword: u.NoPassword}}
 }
 
-// Restore writes users and roles from another source into a store that has none. All passwords
-// count as changed at the present auth revision, so that no earlier token is valid.
+// Restore writes users and roles from another source into a store that has none. All passwords count as
+// changed at the given auth revision, so tokens that carry an earlier revision are outdated.
 func Restore(b *store.Batch, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) error {
 	s := newState()
 	s.enabled, s.revision = enabled, max(revision, firstRevision)

@@ -47,8 +47,8 @@ func spanOf(key, end []byte) span {
 	return span{begin: key, end: end}
 }
 
-// spans returns the keys of a role for a kind of access: sorted, disjoint and not adjacent.
-// They are computed at the first call.
+// spans returns the key ranges for which a role grants a right: sorted, disjoint and not adjacent. They are
+// computed at the first call.
 func (r *Role) spans(right Right) []span {
 	r.once.Do(func() {
 		for _, p := range r.Permissions {
@@ -127,7 +127,7 @@ func (r *Rights) May(right Right, key, end []byte) bool {
 	return reach(find(r.united(right), key), end)
 }
 
-// reach reports whether a span, which may be nil, includes the end of a range.
+// reach reports whether a span, which may be nil, extends to the end of a range. end is as in View.Check.
 func reach(s *span, end []byte) bool {
 	switch {
 	case s == nil:

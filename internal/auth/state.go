@@ -252,7 +252,7 @@ func (s *State) GrantPermission(b *store.Batch, name string, p *authpb.Permissio
 	return nil
 }
 
-// validRange reports whether the range of a permission contains at least one key.
+// validRange reports whether the range of a permission begins with a non-empty key and contains at least one key.
 func validRange(key, end []byte) bool {
 	return len(key) > 0 && (len(end) == 0 || len(end) == 1 && end[0] == 0 || bytes.Compare(key, end) < 0)
 }

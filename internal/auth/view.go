@@ -158,8 +158,8 @@ func (v *View) CheckHolder(s Subject, role string) error {
 	return err
 }
 
-// CheckUser returns an error if a subject is not an existing user. Errors: errs.UserEmpty,
-// PermissionDenied.
+// CheckUser returns an error if authentication is enabled and the subject is not an existing user. Errors:
+// errs.UserEmpty, PermissionDenied.
 func (v *View) CheckUser(s Subject) error {
 	if !v.Enabled {
 		return nil

@@ -5,7 +5,7 @@
 // # Types
 //
 //   - Files: the paths, and the names of their settings.
-//   - Names: the names that a validly signed certificate must have.
+//   - Names: the allowed names. A validly signed certificate must have one of them.
 //   - SelfSigned: a certificate and key that are generated if none are configured.
 //   - Server, Client: the two sides of a connection. Both use Files.
 //

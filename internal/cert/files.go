@@ -15,7 +15,7 @@ import (
 type Files struct {
 	// Cert and Key are the certificate and its key; both or none.
 	Cert, Key string
-	// CA has the certificates that must have signed the peer's.
+	// CA has the trusted authorities. The peer's certificate must chain to one of them.
 	CA string
 	// CRL has revoked certificates, in PEM or DER. A list that names an authority in CA as its
 	// issuer must be signed by it.
@@ -116,7 +116,7 @@ func certificates(text []byte) (all []*x509.Certificate) {
 const (
 	// maxFile limits the size of a file. A bundle of all public CAs is about a quarter of this size.
 	maxFile = 1 << 20
-	// maxCRL limits the size of a CRL file. Each certificate needs about 40 bytes.
+	// maxCRL limits the size of a CRL file. Each revoked certificate takes about 40 bytes.
 	maxCRL = 16 << 20
 )
 
@@ -182,5 +182,5 @@ func (s *stamp) fresh(now time.Time) bool {
 	return false
 }
 
-// clockGrain is longer than the resolution of any known file system's clock.
+// clockGrain is the coarsest resolution of modification times that is expected of a file system.
 const clockGrain = 2 * time.Second

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// checkOrigin returns an error if a certificate has host names or addresses and remote matches
-// none of them. Host names are looked up. For a wildcard, the names of the address are looked
-// up. Connections over a unix socket are always accepted.
+// checkOrigin returns an error if a certificate has host names or addresses and remote matches none of them.
+// Host names are resolved in DNS. A wildcard is compared with the result of a reverse lookup of the address.
+// Connections over a unix socket are always accepted.
 func checkOrigin(ctx context.Context, c *x509.Certificate, remote net.Addr) error {
 	at, ok := remote.(*net.TCPAddr)
 	if !ok || len(c.IPAddresses)+len(c.DNSNames) == 0 {

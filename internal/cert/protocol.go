@@ -44,7 +44,7 @@ func (v *Version) String() string {
 	return ""
 }
 
-// Validate returns an error for contradicting settings. It names the flags.
+// Validate returns an error for conflicting settings or an unknown cipher suite. The error names the flags.
 func (p *Protocol) Validate() error {
 	if p.MaxVersion != 0 && p.MinVersion > p.MaxVersion {
 		return fmt.Errorf("--tls-min-version (%s) is above --tls-max-version (%s)", &p.MinVersion, &p.MaxVersion)

@@ -28,7 +28,7 @@ type SelfSigned struct {
 	Hosts []string
 	// Years is the validity of the certificate.
 	Years uint
-	// Setting is the name of the setting that has requested it, for errors.
+	// Setting is the name of the setting that requested the certificate, for errors.
 	Setting string
 }
 
@@ -102,7 +102,7 @@ func (s *SelfSigned) sign(key *ecdsa.PrivateKey, now time.Time) ([]byte, error) 
 	return x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 }
 
-// clockSlack is how far the clocks of two machines may differ.
+// clockSlack is how far NotBefore is backdated, so that the certificate is also valid on a machine with a slow clock.
 const clockSlack = 5 * time.Minute
 
 // replaceFile writes a file atomically. Only its owner can read it.

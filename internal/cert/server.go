@@ -142,7 +142,8 @@ func marked(s *tls.SessionState, mark []byte) bool {
 	return slices.ContainsFunc(s.Extra, func(b []byte) bool { return bytes.Equal(b, mark) })
 }
 
-// admit does the checks of a client certificate with a valid signature.
+// admit checks a client certificate that crypto/tls has verified: its revocation, its names and, if
+// CheckOrigin is set, the client's address.
 func (s *Server) admit(ctx context.Context, m *material, remote net.Addr, state *tls.ConnectionState) error {
 	if len(state.VerifiedChains) == 0 {
 		return nil // no certificate is required

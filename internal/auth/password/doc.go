@@ -8,14 +8,15 @@
 //   - Keeper: hashes and compares up to Parallel passwords at a time. Other calls wait in its queue.
 //   - queue: the waiting calls. Addresses and users take turns.
 //   - round: a hash of cost 10 has 1,024 rounds of 50 microseconds. Between rounds the
-//     thread yields the CPU to other threads that wait for it.
+//     hash yields: on Linux to other threads that wait for the CPU, elsewhere only to other goroutines.
 //
 // # Invariants
 //
 //   - At most Parallel hashes are computed at once. The Go scheduler gets an extra processor
 //     for each, so that hashes do not starve other goroutines.
-//   - Beside reads and writes, the addresses with a failed last comparison share a quarter of
-//     Parallel, but at least one hash. An address is forgotten when none of its calls waits or computes.
+//   - While the member handles reads or writes, the addresses that failed their last comparison
+//     share a quarter of Parallel, but at least one hash. The failure is forgotten once the address
+//     has no waiting or running call.
 //   - At most Queue calls wait, and at most PerAddress of one address. In a full queue a
 //     new call takes the place of a call of a busier address or user. If none exists, it fails
 //     with ErrBusy.

@@ -20,7 +20,7 @@ const (
 	mostAway = 3
 )
 
-// yields yields the CPU after the rounds of one hash.
+// yields is the state that yield keeps between the rounds of one hash.
 type yields struct {
 	next time.Time // the hash keeps the CPU until then
 }

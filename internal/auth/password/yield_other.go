@@ -7,7 +7,7 @@ import "runtime"
 // share divides the number of processors to give the default of Options.Parallel.
 const share = 4
 
-// yields yields the processor after each round of a hash.
+// yields is empty, because yield keeps no state on these systems.
 type yields struct{}
 
 // yield lets other goroutines run first. It does not yield the CPU to other threads.

@@ -22,7 +22,7 @@ type Config struct {
 	TTL          time.Duration // lifetime of issued tokens; 0: no expiry, and "exp" is optional
 	Issuer       string        // the required "iss"; empty for any
 	Audience     string        // a required element of "aud"; empty for none
-	// AnyRevision accepts a token without a fingerprint whatever its revision:
+	// AnyRevision skips the check of the auth revision for tokens without a fingerprint. It is set by
 	// check-revision=false.
 	AnyRevision bool
 
@@ -138,7 +138,7 @@ func (c *Config) check() error {
 	return nil
 }
 
-// option returns the name of an option in the form that the user has used.
+// option returns the name of an option as the user wrote it: an option of --auth-token, or one of the older flags.
 func (c *Config) option(name string) string {
 	if c.older {
 		return "--auth-jwt-" + name

@@ -158,8 +158,8 @@ func publicKey(public any, name, alg string) (key, error) {
 	return k, nil
 }
 
-// secretKey creates a key from a shared secret. Its ID reveals less of the secret than a
-// signature does.
+// secretKey creates a key from a shared secret. Its ID is a truncated HMAC, so it reveals no more about the
+// secret than a signature does.
 func secretKey(secret []byte, alg string) key {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("etcd token key id"))
@@ -187,8 +187,8 @@ func (k *key) signs(private any) error {
 	return err
 }
 
-// defaultAlg returns the algorithm of a key that does not name one: the configured one, if it
-// fits.
+// defaultAlg returns the algorithm of a key that does not name one: the configured algorithm if it fits the
+// key, and otherwise the default for the key's type and curve.
 func defaultAlg(public any, configured string) string {
 	switch p := public.(type) {
 	case *rsa.PublicKey:

@@ -50,8 +50,8 @@ type Provider interface {
 	// Issue returns the token of an applied login. It may compute a signature, which takes
 	// milliseconds.
 	Issue(Login) (string, error)
-	// Applied is called with the applied logins of all members, in log order. Logins that were already in the log at
-	// the start are skipped. Applied does not keep the slice.
+	// Applied is called with the applied logins of all members, in log order. Logins that were already in the
+	// log at startup are skipped. Applied does not keep the slice.
 	Applied([]Login)
 	// Disabled is called when authentication was switched off. Simple tokens are then dropped.
 	Disabled()
@@ -146,9 +146,9 @@ func (e *era) nanos(now time.Time) int64 {
 	return int64(now.Sub(e.start))
 }
 
-// Good reports whether the token is valid at now, the time of the provider's clock. It extends
-// a simple token. A token stays invalid once its era has ended, but Read may accept the same
-// text with newer keys.
+// Good reports whether the token is valid at now, the time of the provider's clock. It extends the lifetime
+// of a valid simple token. A token stays invalid once its era has ended, but Read may accept the same text
+// with newer keys.
 func (t *Token) Good(now time.Time) bool {
 	n := t.era.nanos(now)
 	if n < t.begins || t.era.over.Load() {
@@ -178,8 +178,9 @@ type Account struct {
 	Changed uint64
 }
 
-// Vouches reports whether the token belongs to this account: it must be made for the present
-// password. A token without a fingerprint must not be older than the password.
+// Vouches reports whether the token belongs to this account. The token's fingerprint, if any, must match the
+// current password. Its revision must be at least a.Changed, unless it has no fingerprint and
+// Config.AnyRevision is set.
 func (t *Token) Vouches(a Account) bool { return t.Mismatch(a) == "" }
 
 // Mismatch returns the reason why the token does not belong to an account, or "" if it does.
