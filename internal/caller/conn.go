@@ -54,7 +54,7 @@ type conn struct {
 	fields reply  // the fields of the header block being decoded
 	credit int
 
-	read atomic.Int64 // Unix nanoseconds: the last bytes arrived, or a call began while no other was open
+	read atomic.Int64 // when bytes last arrived or a call began on the idle connection, in Unix nanoseconds
 
 	mu struct {
 		sync.Mutex
@@ -214,7 +214,8 @@ func (c *conn) control(frame []byte) {
 	c.flush()
 }
 
-// routineProbe closes the connection if the server is silent while calls are open.
+// routineProbe pings a server that is silent while calls are open, and closes the connection if the silence
+// lasts longer than 4*silence.
 func (c *conn) routineProbe(stop chan struct{}) {
 	ticker := time.NewTicker(silence)
 	defer ticker.Stop()

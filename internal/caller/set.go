@@ -27,8 +27,8 @@ type Target struct {
 
 // Answerer gets the answer to a call.
 type Answerer interface {
-	// Answered gets the message, or an error, once. It must not block. Replies through b are sent together
-	// with those to the other answers that have arrived.
+	// Answered is called at most once, with the message or an error. It must not block. Replies written
+	// through b are batched with the replies to the other answers that arrived in the same read.
 	Answered(b *rpc.Batch, message []byte, err *status.Status)
 	// ReserveReply reports whether a large answer may be received now. If not, the call is cancelled, and Answered is not
 	// called. Leaving the answer queued at the server would delay the other calls of the connection.
@@ -106,7 +106,7 @@ func (s *Set) Send(block, message []byte, a Answerer) bool {
 	return false
 }
 
-// Flush sends all requests that Send has queued. It never blocks.
+// Flush starts sending all requests that Send has queued. It does not wait for the sockets.
 func (s *Set) Flush() {
 	for _, c := range *s.ready.Load() {
 		c.flush()

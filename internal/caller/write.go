@@ -47,7 +47,7 @@ func (c *conn) keepLocked(b []byte) {
 	}
 }
 
-// routineWrite writes the bytes that the socket did not take at once.
+// routineWrite writes the bytes that flush could not write without blocking. With TLS it writes all bytes.
 func (c *conn) routineWrite() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -41,8 +41,8 @@ type file struct {
 
 // Options has the settings of the console.
 type Options struct {
-	// Members returns the client URLs of all members. The page may connect to their origins, to
-	// read metrics, and to no other origin but its own.
+	// Members returns the client URLs of all members. The page may connect only to its own origin and to
+	// theirs, from which it reads metrics.
 	Members func() []string
 	// OwnListeners restricts the console to connections accepted through Listener. On those, the
 	// path / redirects to the page.

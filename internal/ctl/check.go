@@ -123,7 +123,7 @@ func (t *tool) check(ctx context.Context, flags *checkFlags, run func(context.Co
 	return errors.Join(judged, t.cleanUp(context.WithoutCancel(ctx), c, flags))
 }
 
-// cleanUp deletes the keys of a check.
+// cleanUp deletes the keys of a check, and then compacts and defragments if the flags ask for it.
 func (t *tool) cleanUp(ctx context.Context, c *client.Client, flags *checkFlags) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -206,7 +206,7 @@ func (t *tool) credentials() (user, password string, err error) {
 	return user, password, err
 }
 
-// maxPassword limits the length of a password from the terminal.
+// maxPassword limits the length of a password that is read from stdin when stdin is not a terminal.
 const maxPassword = 1 << 10
 
 // readPassword reads a line, without echo if stdin is a terminal. The prompt goes to stderr.

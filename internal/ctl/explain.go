@@ -162,7 +162,7 @@ func permitted(ctx context.Context, c *client.Client, key string, roles, users [
 	return of(client.PermRead), of(client.PermWrite), nil
 }
 
-// each calls do for all names, up to 16 concurrently, and returns the first error.
+// each calls do for all names, up to 16 concurrently, and returns the error of the first name in the list that failed.
 func each(names []string, do func(i int, name string) error) error {
 	const atOnce = 16
 	places := make(chan struct{}, atOnce)

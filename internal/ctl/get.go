@@ -156,8 +156,8 @@ func (t *tool) getCommand() *cobra.Command {
 	return cmd
 }
 
-// getStream shows the parts of a list as they arrive if the format allows it, otherwise the
-// whole list at the end.
+// getStream receives a list in parts. In the simple format it prints each part as it arrives; in the other
+// formats it prints the whole list at the end.
 func (t *tool) getStream(ctx context.Context, c *client.Client, key string, options []client.OpOption, valuesOnly bool) error {
 	whole := &client.GetResponse{}
 	for part, err := range c.GetStream(ctx, key, options...) {

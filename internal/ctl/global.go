@@ -80,7 +80,7 @@ func (t *tool) environment(name string) string {
 	return value
 }
 
-// readEnvironment sets the global flags from environment variables.
+// readEnvironment sets the global flags from environment variables. Setting both a flag and its variable is an error.
 func (t *tool) readEnvironment(flags *pflag.FlagSet) error {
 	values := map[string]string{}
 	for _, v := range t.environ {

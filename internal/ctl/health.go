@@ -87,8 +87,8 @@ type illness string
 
 func (i illness) Error() string { return string(i) }
 
-// checkHealth returns nil if an endpoint answers a linearizable read and reports no alarm. A
-// denied read also counts as healthy.
+// checkHealth returns nil if an endpoint answers a linearizable read and reports no alarm. A read that fails
+// with PermissionDenied counts as answered.
 func (t *tool) checkHealth(ctx context.Context, config client.Config, endpoint string) error {
 	config.Endpoints = []string{endpoint}
 	c, err := client.New(ctx, config)

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// help prints the help of a command. The global flags have a command of their own, options.
+// help prints the help of a command. It omits the global flags, which "etcdctl options" lists.
 func help(cmd *cobra.Command, _ []string) {
 	text := cmd.Long
 	if text == "" {

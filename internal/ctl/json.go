@@ -7,9 +7,9 @@ import (
 	"etcd.alt/client"
 )
 
-// The JSON of etcdctl differs from that of protojson: numbers are numbers, bytes are base64,
-// zero fields are left out, and names are those of the .proto files. Scripts depend on these
-// structs; encoding/json writes them unchanged.
+// The JSON of etcdctl differs from that of protojson: 64-bit integers and enums are JSON numbers, and names
+// are those of the .proto files. Bytes are base64, and zero fields are left out. Scripts depend on this
+// format, which the structs below define for encoding/json.
 
 type jsonHeader struct {
 	ClusterID any    `json:"cluster_id,omitempty"`

@@ -38,7 +38,7 @@ status. If the lock is lost, the command gets SIGTERM.`,
 		if *ttl <= 0 {
 			return badArguments("--ttl must be 1 at least")
 		}
-		// Before a command runs, a signal only ends the context.
+		// runLocked forwards these signals to the command. Until the command starts, a signal only cancels the context.
 		signals := make(chan os.Signal, 2)
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 		defer signal.Stop(signals)

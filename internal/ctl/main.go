@@ -163,7 +163,7 @@ func (t *tool) report(err error) int {
 	if err == nil {
 		return 0
 	}
-	if several, ok := err.(interface{ Unwrap() []error }); ok { // one of them may have been printed already
+	if several, ok := err.(interface{ Unwrap() []error }); ok { // report each: some may have been printed already
 		status := 0
 		for _, err := range several.Unwrap() {
 			status = max(status, t.report(err))
