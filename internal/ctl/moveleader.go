@@ -62,8 +62,8 @@ func (t *tool) moveLeader(ctx context.Context, to uint64) error {
 	})
 }
 
-// findLeader returns the member ID and the endpoint of the leader. It skips endpoints that do
-// not answer: such a member is not the leader, or will soon lose leadership.
+// findLeader returns the member ID and the endpoint of the leader. It logs and skips endpoints that do not answer, and
+// fails if none of the others is the leader.
 func (t *tool) findLeader(ctx context.Context, config client.Config) (uint64, string, error) {
 	c, err := t.connectForEach(ctx, config.Endpoints)
 	if err != nil {

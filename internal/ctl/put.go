@@ -71,7 +71,7 @@ func (p *putFlags) op(args []string, stdin func() (string, error)) (client.Op, e
 	return client.OpPut(args[0], value, options...), nil
 }
 
-// readValue reads all of stdin, up to the size of a request.
+// readValue reads all of stdin. It fails if the input exceeds requestLimit.
 func (t *tool) readValue() (string, error) {
 	limit := t.requestLimit()
 	value, err := io.ReadAll(io.LimitReader(t.stdin, int64(limit)+1))

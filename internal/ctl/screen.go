@@ -11,8 +11,8 @@ import (
 	"golang.org/x/term"
 )
 
-// screen writes text to a terminal. It escapes control characters, so that untrusted keys, values and names
-// cannot control the terminal. Output to files and pipes is not escaped, because programs read it.
+// screen writes text to a terminal. It escapes control characters other than newline and tab, so that untrusted keys,
+// values and names cannot control the terminal. Output to files and pipes is not escaped, because programs read it.
 type screen struct {
 	file   *os.File
 	colour bool

@@ -165,8 +165,8 @@ func (t *tool) writeWhole(path string, s io.Reader, size int64) (err error) {
 	return nil
 }
 
-// steadyFile starts writeback after every writebackStep bytes. Syncing a large file all at once would stall a member on the
-// same disk.
+// steadyFile starts writeback after every writebackStep bytes. Syncing a large file all at once would stall a member on
+// the same disk.
 type steadyFile struct {
 	*os.File
 	written, begun int64

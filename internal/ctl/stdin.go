@@ -12,8 +12,8 @@ import (
 // errInterrupted is returned when a signal interrupts a read from stdin.
 var errInterrupted = errors.New("interrupted")
 
-// interruptible is a reader that returns errInterrupted when ctx ends. The underlying read continues in the background, but
-// the process is about to exit.
+// interruptible is a reader that returns errInterrupted when ctx ends. The underlying read continues in the background,
+// but the process is about to exit.
 type interruptible struct {
 	ctx  context.Context
 	from io.Reader
@@ -50,8 +50,8 @@ func (t *tool) requestLimit() int {
 	return defaultMaxRequest
 }
 
-// readLine reads a line of at most limit bytes and strips the line ending. It returns an unterminated last line together
-// with io.EOF.
+// readLine reads a line and strips the line ending. It fails if the line, including its ending, is longer than limit
+// bytes. It returns an unterminated last line together with io.EOF.
 func (t *tool) readLine(limit int) (string, error) {
 	var line []byte
 	for {

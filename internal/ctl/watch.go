@@ -128,7 +128,8 @@ of arguments.`,
 	return cmd
 }
 
-// watching is shared by the watches of one run. It keeps their responses from being interleaved in the output.
+// watching has the state that the watches of one etcdctl process share. Its mutex keeps their responses from being
+// interleaved in the output.
 type watching struct {
 	t      *tool
 	c      *client.Client
@@ -142,8 +143,8 @@ var errWatchCanceled = errors.New("watch is canceled by the server")
 // ctx is not an error, because a watch normally ends that way.
 func (w *watching) follow(ctx context.Context, r watchRequest) error { return w.begin(ctx, r)() }
 
-// begin creates a watch and returns the function that follows it. A later request for progress
-// then includes this watch.
+// begin creates a watch and returns the function that follows it. The two steps are separate, so that a progress
+// request made after begin has returned covers this watch.
 func (w *watching) begin(ctx context.Context, r watchRequest) (follow func() error) {
 	ctx, cancel := context.WithCancel(client.WithRequireLeader(ctx))
 	told := w.c.Watch(ctx, r.key, r.options...)

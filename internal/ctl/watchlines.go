@@ -28,7 +28,7 @@ func (t *tool) watchInteractive(ctx context.Context) error {
 		select {
 		case <-session.Done():
 			if ctx.Err() != nil {
-				return nil // by a signal
+				return nil // ended by a signal
 			}
 			return context.Cause(session)
 		case line := <-lines:
@@ -89,8 +89,8 @@ type invalidLine struct{ why string }
 
 func (i *invalidLine) Error() string { return i.why }
 
-// parseWatchLine parses a line. It returns a watch, or nil for the command progress. Errors
-// other than *invalidLine end the program.
+// parseWatchLine parses a line. It returns a watch, or nil for the "progress" command. Errors other than *invalidLine
+// end the program.
 func (t *tool) parseWatchLine(line string) (*watchRequest, error) {
 	args, err := splitArguments(line)
 	switch {

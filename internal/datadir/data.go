@@ -41,8 +41,8 @@ type Options struct {
 	// Pace, if set, is called when the tables of a snapshot are about to be verified. The verification
 	// calls rest before each read, and rest may sleep to leave time for requests.
 	Pace func() (rest func())
-	// AroundCheckpoint, if set, makes each copy of the store: it calls copy once and
-	// returns its error.
+	// AroundCheckpoint, if set, wraps the making of each copy of the store. It must call copy once and return its
+	// error.
 	AroundCheckpoint func(copy func() error) error
 }
 
@@ -111,8 +111,8 @@ func (d *Data) Warnings() []string { return d.directory.warnings }
 // Store returns the store in force.
 func (d *Data) Store() *store.Store { return d.store.Load() }
 
-// Close waits until retired stores are closed, deletes unused received stores, closes the store,
-// and unlocks the directory. There must be no reader, and no snapshot that is being sent or
+// Close deletes unused received stores, closes the store, and unlocks the directory. Unless Options.Background is set,
+// it first waits until retired stores are closed. There must be no reader, and no snapshot that is being sent or
 // received.
 func (d *Data) Close() error {
 	d.snapshots.retiring.Wait()

@@ -27,8 +27,7 @@ const (
 // ErrInUse is returned by Open for a directory that another process has open.
 var ErrInUse = errors.New("in use by another process")
 
-// LogPath returns where the log of a data directory lies: in wal, or inside the
-// directory if wal is "".
+// LogPath returns the directory of the raft log: wal, or the default inside the data directory if wal is "".
 func LogPath(disk vfs.FS, path, wal string) string {
 	if wal != "" {
 		return wal
@@ -154,7 +153,7 @@ func (d *directory) note(path string) (there bool, log string, err error) {
 	return there, strings.TrimSuffix(string(b), "\n"), err
 }
 
-// read reads a small file, truncated to the limit in most. A missing file is not an error.
+// read returns the content of a small file, truncated to the given number of bytes. A missing file is not an error.
 func (d *directory) read(path string, most int64) (content []byte, there bool, err error) {
 	f, err := d.fs.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -105,8 +105,8 @@ func (d *directory) move(from, to string) error {
 	return errors.Join(d.syncDir(d.fs.PathDir(to)), d.syncDir(d.fs.PathDir(from)))
 }
 
-// moveLog moves the log, unless a log directory is configured. A log on a disk of its own, or
-// behind a link, cannot be moved and stays.
+// moveLog moves the log, unless a log directory is configured. A log on a disk of its own, or behind a relative
+// symbolic link that the move would break, stays in its old place.
 func (d *directory) moveLog(old *directory) error {
 	from, to := old.file(releasedLog), d.log
 	if there, err := wal.Exists(d.fs, from); err != nil || !there || !d.inside {

@@ -13,8 +13,8 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// snapshots has the copies of the store for other members, and the store that was received from
-// one. Its methods may be called by several goroutines.
+// snapshots has the copies of the store for other members, and the stores that were received from them. It is safe for
+// concurrent use.
 type snapshots struct {
 	mu struct {
 		sync.Mutex
@@ -145,8 +145,8 @@ func (d *Data) Discard(index uint64) error {
 	return wrap(d.directory.fs.RemoveAll(dir))
 }
 
-// mostReceived is how many stores may lie beside the one in force: one that is
-// being installed, and one that came after it.
+// mostReceived limits the received stores that wait for Take or Drop: one that is about to be installed, and one that
+// arrived after it.
 const mostReceived = 2
 
 // Receive makes a store from an archive that another member has made at (index, term). The store is durable, and
@@ -230,8 +230,8 @@ func (d *Data) receiveBy(index, term uint64, r io.Reader, make func(dir string) 
 		return err
 	}
 	if strings.HasPrefix(current, d.directory.file(state)) {
-		// The snapshot is already installed, but this member crashed before it answered. Raft informs the sender
-		// when it gets the message.
+		// The snapshot is already installed, but this member crashed before it answered. Raft answers the sender when
+		// it gets the snapshot's message.
 		_, err := io.Copy(io.Discard, r)
 		return err
 	}

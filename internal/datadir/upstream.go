@@ -13,9 +13,10 @@ var upstreamSegment = regexp.MustCompile(`^[0-9a-f]{16}-[0-9a-f]{16}\.wal$`)
 // upstreamStore is where upstream keeps its keys, below homeDir.
 const upstreamStore = "snap"
 
-// refuseUpstream refuses a directory in which upstream's etcd has data, unless this program has its own there. If
-// upstream is started on this program's data, it finds the log and creates no cluster, but leaves an empty store of
-// its own behind.
+// refuseUpstream refuses a directory with data of upstream's etcd. It only warns if this program has its own data
+// there, too: upstream, when started on that data, finds the log and creates no cluster, but leaves an empty store of
+// its own behind. Beside data of the first release, however, upstream can create a cluster; such a directory is
+// refused.
 func (d *directory) refuseUpstream() error {
 	foreign, err := d.upstreamLog(d.fs.PathJoin(d.home, logDir))
 	if err != nil {
@@ -73,7 +74,7 @@ func (d *directory) upstreamLog(dir string) (bool, error) {
 // replace a directory that has no .wal file.
 const elsewhereFile = "elsewhere.wal"
 
-// markLog records where the log lies, if that is not its usual place.
+// markLog records the path of the log in elsewhereFile. If the log is in its usual place, it deletes that file.
 func (d *directory) markLog() error {
 	usual, noted := d.file(logDir), d.markedLog()
 	mark := d.fs.PathJoin(usual, elsewhereFile)
@@ -92,7 +93,7 @@ func (d *directory) markLog() error {
 	return d.write(mark, d.log+"\n")
 }
 
-// markedLog returns where the log lay at the last start, or "" for its usual place.
+// markedLog returns the path of the log at the last start, or "" if the log was in its usual place.
 func (d *directory) markedLog() string {
 	_, path, err := d.note(d.fs.PathJoin(d.file(logDir), elsewhereFile))
 	if err != nil {

@@ -88,8 +88,8 @@ func (s *settings) run(ctx context.Context, logger *zap.Logger, ready func(net.A
 	return g.Serve(l)
 }
 
-// addresses returns the endpoints as host:port: those of the SRV records if there is a domain,
-// and else those of --endpoints.
+// addresses returns the endpoints as host:port: those of the SRV records if there is a domain, and otherwise those of
+// --endpoints.
 func (s *settings) addresses(ctx context.Context, logger *zap.Logger) ([]string, error) {
 	if s.discoverySRV == "" {
 		var all []string

@@ -29,7 +29,8 @@ type answerLimit struct {
 
 func newAnswerLimit(least time.Duration) answerLimit { return answerLimit{least: least, limit: least} }
 
-// open opens a stream. It avoids the last member that did not answer, if there is another one.
+// open opens a stream. It tries to avoid the last member that timed out, with up to two extra attempts for each other
+// endpoint.
 func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	// The balancer is round-robin, but concurrent calls also advance it, so allow extra attempts.
 	for left := 2 * (len(p.endpoints()) - 1); ; left-- {
@@ -51,8 +52,8 @@ func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options .
 	}
 }
 
-// begin returns the timer for a new stream. The timer calls end if there is no answer within the limit after a call of wait. The
-// caller stops it when the stream ends.
+// begin returns the timer for a new stream, not yet running. After each call of wait, the timer calls end unless an
+// answer arrives within the limit. The caller stops the timer when the stream ends.
 func (l *answerLimit) begin(end func()) *time.Timer {
 	l.timer = time.AfterFunc(l.limit, end)
 	l.timer.Stop()

@@ -22,8 +22,8 @@ const (
 	keptWrites = 1024
 )
 
-// cache has answers to serializable ranges. An answer is used only for the identity that requested it. It expires
-// after freshness, or as soon as a write through this proxy may have changed one of its keys.
+// cache has answers to serializable ranges. An answer is used only for the identity that requested it. It expires after
+// freshness, or when a write through this proxy that may have changed one of its keys completes or fails.
 type cache struct {
 	now func() time.Time
 
@@ -131,8 +131,8 @@ func (c *cache) store(q question, asked cached, answer raw) {
 	c.bytes += size
 }
 
-// idle reports whether no serializable range has arrived within freshness. If so, callers need not keep requests to
-// pass to changed.
+// idle reports whether no serializable range has arrived within freshness. If so, callers need not keep a copy of a
+// request for cache.changed.
 func (c *cache) idle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -283,8 +283,7 @@ func (s *settings) listenMetrics(clientTLS *tls.Config, logger *zap.Logger) (net
 	return l, nil
 }
 
-// members returns the endpoints: those of the SRV records if there is a domain, and else those of
-// --endpoints.
+// members returns the endpoints: those of the SRV records if there is a domain, and otherwise those of --endpoints.
 func (s *settings) members(ctx context.Context) ([]string, error) {
 	if s.discoverySRV == "" {
 		return s.endpoints, nil

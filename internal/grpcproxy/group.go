@@ -191,8 +191,8 @@ func (g *group) headerLocked() header {
 	return h
 }
 
-// pushLocked sends a response regardless of the stream's backlog. The client's requests bound the number of such
-// responses.
+// pushLocked sends a response regardless of the stream's backlog. It is for responses without events: answers to the
+// client's requests, cancellations and progress notifications.
 func (g *group) pushLocked(cs *clientStream, id int64, r *response) {
 	g.offerLocked(cs, id, r.body(), 1<<62)
 }

@@ -220,7 +220,8 @@ func (r *renewer) nextLocked(id int64, t *turns) {
 	r.out.put(renewalOf(id))
 }
 
-// routineRenew keeps a stream to a member while there is something to renew.
+// routineRenew opens a stream to a member when a renewal is queued, and handles the pending renewals when that stream
+// fails. It returns when the renewer ends.
 func (r *renewer) routineRenew() {
 	for {
 		select {
@@ -234,8 +235,8 @@ func (r *renewer) routineRenew() {
 		}
 		r.mu.Lock()
 		r.out.take()
-		// After a first timeout, resend the renewals to another member. After a second, one lease may be the cause, so retry
-		// each alone.
+		// After a timeout with the initial limit, resend the renewals to another member. After a timeout with a raised
+		// limit, or after any other error, one lease may be the cause, so retry each on a stream of its own.
 		moves := errors.Is(err, errSilent) && r.mu.renewal.limit == renewPatience
 		if errors.Is(err, errSilent) {
 			r.mu.renewal.exceeded()

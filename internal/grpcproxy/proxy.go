@@ -22,7 +22,7 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// Config are the settings of a Proxy.
+// Config has the settings of a Proxy.
 type Config struct {
 	// Endpoints are the members: host:port or URLs. All use TLS, or none does.
 	Endpoints []string
@@ -37,9 +37,11 @@ type Config struct {
 	MaxSendBytes, MaxRecvBytes int
 	// Namespace is put before the keys of all requests, and taken off those in answers.
 	Namespace string
-	// Ordered ensures that serializable reads never return a revision below an earlier one.
+	// Ordered ensures that a serializable KV.Range never returns a lower revision than an earlier answer of the proxy.
+	// It does not apply to transactions or to KV.RangeStream.
 	Ordered bool
-	// Leased, if set, is a client returned by client.Client.Leasing. It makes the KV calls of clients without a token.
+	// Leased, if set, is a client returned by client.Client.Leasing. The Range, Put, DeleteRange and Txn calls of
+	// clients without a token go through it.
 	Leased *client.Client
 	// Roster, if it is set and has an address, answers MemberList in place of a member.
 	Roster *Roster

@@ -185,8 +185,8 @@ func (p *Proxy) invoke(ctx context.Context, md metadata.MD, path string, request
 // bidi describes a stream of any kind: raw messages go both ways.
 var bidi = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 
-// relayStream passes the messages of a stream on, both ways. Neither side is read faster than the
-// other one takes the messages.
+// relayStream passes the messages of a stream on, both ways. It reads from each side only as fast as the other side
+// accepts messages.
 func (p *Proxy) relayStream(ctx context.Context, s *rpc.Stream) error {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, originOf(s.Conn(), s.EachMetadata).metadata))
 	await(ctx, p.conn)

@@ -84,7 +84,7 @@ func (g *group) dropLocked(sh *shared) {
 	g.forgetLocked(sh)
 }
 
-// forgetLocked ensures that no watcher joins a watch any more.
+// forgetLocked keeps further watchers from joining sh.
 func (g *group) forgetLocked(sh *shared) {
 	rest := slices.DeleteFunc(g.mu.shared[sh.interest], func(o *shared) bool { return o == sh })
 	if len(rest) == 0 {

@@ -10,8 +10,8 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// mostNested limits the levels of nested transactions. The proxy decodes transactions, and the decoder would
-// overflow the stack. Members have a limit of their own, --max-txn-ops.
+// mostNested limits the levels of nested transactions. The proxy decodes transactions, and without a limit the decoder
+// could overflow the stack. Members have a limit of their own, --max-txn-ops.
 const mostNested = 10_000
 
 // txn serves KV.Txn.

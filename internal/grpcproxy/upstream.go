@@ -121,8 +121,8 @@ func dial(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, 
 	return conn, r, nil
 }
 
-// await blocks until a member is connected, for at most patience. After a timeout, the next call fails with the
-// connection error.
+// await blocks until a member is connected, ctx ends, or patience has passed. It returns no error: without a
+// connection, the caller's next RPC reports the failure.
 func await(ctx context.Context, conn *grpc.ClientConn) {
 	state := conn.GetState()
 	if state == connectivity.Ready {
