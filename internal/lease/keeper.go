@@ -49,8 +49,8 @@ const (
 	piledUp = 1000
 	spread  = 750
 
-	// After a long gap between calls of Look, a renewal must confirm the leadership. leastDoubt is the
-	// shortest such gap.
+	// If Look was not called for an election timeout, a renewal must first confirm the leadership. leastDoubt takes the
+	// place of an election timeout that is shorter.
 	leastDoubt = 500 * time.Millisecond
 
 	// retryRevoke is the pause after a failed revocation.
@@ -299,8 +299,8 @@ func (k *Keeper) Left(id int64, now time.Duration) (left time.Duration, ok bool)
 
 // Due is the result of Look.
 type Due struct {
-	// Revoke has the leases that have ended, in the order of their ends. A lease is returned
-	// again only after Retry.
+	// Revoke has the leases that have ended, roughly in the order of their deadlines. A lease is returned again only
+	// after Retry.
 	Revoke []int64
 	// Checkpoint has the leases to checkpoint with their remaining TTL, at most
 	// MostCheckpoints.
@@ -313,8 +313,7 @@ type Due struct {
 // Look returns the leases to revoke and to checkpoint, after a bounded amount of work. keys
 // returns the number of keys on a lease; it may stop counting at Pace.Revokes.
 //
-// The caller must propose the result before it calls the Keeper again, and only while this
-// member leads in Term.
+// The caller must propose the result before it calls the Keeper again, and only as long as this member leads in Term.
 func (k *Keeper) Look(now time.Duration, keys func(id int64) int) (due Due) {
 	if !k.mayBeReplaced(now) {
 		k.ConfirmLeader(now)

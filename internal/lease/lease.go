@@ -69,7 +69,7 @@ func (v *View) Keys(id int64) (keys []string) {
 	return keys
 }
 
-// CountKeys counts the keys of a lease. It stops when the count reaches the limit in most.
+// CountKeys returns the number of keys of a lease, capped at the argument most, which must be positive.
 func (v *View) CountKeys(id int64, most int) (n int) {
 	v.EachKey(id, func(string) bool {
 		n++

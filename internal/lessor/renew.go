@@ -48,7 +48,7 @@ func (l *Lessor) RenewHere(ctx context.Context, id int64) (int64, error) {
 			return one[0].TTL, nil
 		case lease.Ended:
 			if revocationBlocked(l.c.View()) {
-				return 0, errs.LeaseNotFound // it will be revoked after the alarm
+				return 0, errs.LeaseNotFound // the lease is revoked once the alarm is disarmed
 			}
 			err = l.waitFor(ctx, l.gone(id))
 		case lease.Unknown:

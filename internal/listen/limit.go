@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// Refused is called for each refused connection. serverName is the name that a TLS client has
-// requested, if known. It must not block.
+// Refused is called for each refused connection, and must not block. serverName is the name that a TLS client has
+// requested, if known.
 type Refused func(remote net.Addr, serverName string, err error)
 
 // FullError is the reason for closing a connection because too many are open.

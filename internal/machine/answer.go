@@ -5,8 +5,8 @@ import (
 	"etcd.alt/internal/mvcc"
 )
 
-// Listings returns the records that were not read while the entry was applied. If they are read
-// after Caller.Done has returned, they must be held until then; see mvcc.Hold.
+// Listings returns the listings of the records that were not read while the entry was applied. To read them after
+// Caller.Done has returned, the caller must hold them until it has finished; see mvcc.Hold.
 func (r *Result) Listings() []*mvcc.Listing { return r.appendListings(nil) }
 
 func (r *Result) appendListings(to []*mvcc.Listing) []*mvcc.Listing {
@@ -133,7 +133,7 @@ func (p *path) flatten(to []*etcdserverpb.RequestOp) []*etcdserverpb.RequestOp {
 }
 
 // Held estimates the bytes of memory that the listings for ops need while the answer is read. Only ranges that are
-// sorted or filtered count.
+// sorted or filtered count. Nested transactions are ignored; Chosen flattens them.
 func Held(v *mvcc.View, ops []*etcdserverpb.RequestOp) (n int64) {
 	for _, op := range ops {
 		if r := op.GetRequestRange(); r != nil {

@@ -81,7 +81,7 @@ func (m *Machine) applyAuth(r *etcdserverpb.InternalRaftRequest) error {
 	return errUnknownRequest
 }
 
-// hashed makes the error for a password without a hash fatal, so that the member stops.
+// hashed returns err, but makes auth.ErrPlainPassword fatal, so that a password without a hash stops the member.
 func hashed(err error) error {
 	if errors.Is(err, auth.ErrPlainPassword) {
 		return &fatalError{err}

@@ -7,9 +7,9 @@
 // changes and the applied index are written to the store in one batch. Then the pointer to the immutable View is
 // replaced, and after that clients get their answers.
 //
-// A few small records for an answer are read here. Others go into an mvcc.Listing, which the
-// goroutine that sends the answer reads later.
+// The records for an answer are read here if they fit into mvcc.NewRoom. Otherwise they go into an mvcc.Listing, which
+// the goroutine that sends the answer reads later.
 //
-// The resulting state never depends on a clock, on random numbers, on the iteration order of a map, or on a setting
-// that may differ between members.
+// The resulting state never depends on a clock, on random numbers, or on the iteration order of a map. The only
+// settings that it depends on are Options.MaxLearners and Options.MinTTL, which must be equal on all members.
 package machine

@@ -9,8 +9,9 @@ import (
 )
 
 // Hash returns the hash of the replicated state: CRC-32C over the keyspace (see mvcc.View.Hash), the members, the
-// alarms, the version of the cluster and the leases. Members of this implementation with equal states have equal
-// hashes. See mvcc.View.HashWhile for the function wanted and for the errors.
+// alarms, the version of the cluster and the leases. Users and roles, removed members and the target of a downgrade are
+// not included. Members of this implementation with equal states have equal hashes. See mvcc.View.HashWhile for the
+// function wanted and for the errors.
 func (v *View) Hash(wanted func() error) (uint32, error) {
 	keys, err := v.Keys.HashWhile(0, wanted)
 	if err != nil {

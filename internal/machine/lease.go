@@ -7,14 +7,14 @@ import (
 	"etcd.alt/internal/mvcc"
 )
 
-// hang attaches the changed keys to their leases.
+// hang moves the changed keys from their old leases to their new ones.
 func hang(leases *lease.State, keys *mvcc.Update) {
 	for _, m := range keys.Moves() {
 		leases.Move(m.Key, m.From, m.To)
 	}
 }
 
-// grant creates a lease. The member that has proposed it has chosen the ID.
+// grant creates a lease. The proposing member has already chosen the ID.
 func (m *Machine) grant(r *etcdserverpb.LeaseGrantRequest, res *Result) error {
 	if r.ID == 0 {
 		return errs.LeaseNotFound

@@ -49,7 +49,7 @@ type Result struct {
 	Granted *lease.Lease
 	// Login is the login that a request has recorded. It is nil for other requests.
 	Login *Login
-	// Swept is closed when the garbage of a compaction is deleted from the store.
+	// Swept is closed when the garbage of a compaction is deleted from the store, or when Replace replaces the state.
 	Swept <-chan struct{}
 }
 
@@ -88,8 +88,9 @@ type Options struct {
 	// shorter one gets MinTTL.
 	MaxLearners int
 	MinTTL      int64
-	// Compaction, if set, is called when a compaction was applied, and again, with ended set to true,
-	// when all its garbage is deleted from the store. It must not block.
+	// Compaction, if set, is called when a compaction was applied, and again, with ended set to true, when all its
+	// garbage is deleted from the store. Compactions that end in the same Sweep share the second call, which has the
+	// highest of their revisions. It must not block.
 	Compaction func(revision int64, ended bool)
 	// OnAuthChange, if set, is called with each new state of users and roles before it is published. This lets
 	// watches that have lost a permission end before they get any later event.
@@ -153,8 +154,8 @@ func (m *Machine) Replace(l *Loaded) {
 // View returns the published state.
 func (m *Machine) View() *View { return m.view.Load() }
 
-// Durable returns the last entry with effects that survive a power cut. Only one goroutine at a
-// time may call it.
+// Durable returns the index up to which the effects of entries would survive a power cut. Only one goroutine at a time
+// may call it.
 func (m *Machine) Durable() uint64 {
 	if n := m.store.Flushes(); n != m.flushes || m.durable == 0 {
 		if a, ok, err := m.store.DurableApplied(); err == nil && ok {
@@ -196,9 +197,9 @@ type Answer struct {
 	Err    error
 }
 
-// Apply applies committed entries, in order, as one batch, and publishes the new state. wanted
-// reports whether a caller waits for the answer to a request. The data of the entries may be
-// aliased. An error is fatal, and nothing was published.
+// Apply applies committed entries, in order, as one batch, and publishes the new state. wanted reports whether a caller
+// waits for the answer to a request. entries must not be empty. The results may alias the data of the entries. An error
+// is fatal, and means that nothing was published.
 func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool) (*Effects, error) {
 	m.batch = m.store.NewBatch()
 	defer m.batch.Discard()

@@ -11,10 +11,10 @@ import (
 // Quota limits the bytes of all records that are not compacted. 0 or less means no limit.
 type Quota int64
 
-// putOverhead is counted for each put, in addition to its key and value.
+// putOverhead is the number of bytes that the quota check charges for a put, in addition to its key and value.
 const putOverhead = 256
 
-// CostOfGrant is counted for each lease.
+// CostOfGrant is the number of bytes that the quota check charges for granting a lease.
 const CostOfGrant = 64
 
 // CostOfPut returns the bytes that the quota check charges for a put. A value that IgnoreValue

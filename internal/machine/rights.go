@@ -10,9 +10,9 @@ import (
 	"etcd.alt/internal/lease"
 )
 
-// These functions check the permissions for a request, operation by operation. The member that
-// receives a request calls them with its own view. When the entry is applied, all members call
-// them with the same replicated state, and that result counts.
+// These functions check the permissions for a request, operation by operation. The member that receives a request calls
+// them with its own view. When the entry is applied, all members call them with the same replicated state, and that
+// result is authoritative.
 
 // Leases has the keys of leases. lease.View and lease.State implement it.
 type Leases interface {

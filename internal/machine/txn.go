@@ -193,8 +193,8 @@ func compare(v *mvcc.View, c *etcdserverpb.Compare) (bool, error) {
 	return holds, nil
 }
 
-// compareState compares one key. An unknown target is equal to any value, and an unknown result
-// is true. Such requests have always been answered in this way.
+// compareState evaluates a comparison for one key. With an unknown c.Target, both sides count as equal. With an unknown
+// c.Result, the comparison is true. Such requests have always been answered in this way.
 func compareState(c *etcdserverpb.Compare, s mvcc.State, value []byte) bool {
 	var order int
 	switch c.Target {

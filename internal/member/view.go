@@ -13,13 +13,13 @@ import (
 type View struct {
 	// Members is ascending by id.
 	Members []Member
-	// Version is the cluster's version, "3.7.0"; empty until it is decided.
+	// Version is the cluster's version, such as "3.7.0"; empty until it is decided.
 	Version string
 	// Alarms has the raised alarms, ascending by member and type.
 	Alarms []Alarm
 	// Removed has the ids of former members, ascending. No new member gets such an id.
 	Removed []uint64
-	// Downgrade is the target of the running downgrade, "3.6.0"; empty without one.
+	// Downgrade is the target of the running downgrade, such as "3.6.0"; empty without one.
 	Downgrade string
 }
 
@@ -49,7 +49,7 @@ func (v *View) ConfState() *raftpb.ConfState {
 	return c
 }
 
-// SetAttributes sets a member's name and client URLs. It ignores unknown members.
+// SetAttributes returns the view with a member's new name and client URLs. It returns v if the member is unknown.
 func (v *View) SetAttributes(r *etcdserverpb.ClusterMemberAttrSetRequest) *View {
 	i, ok := v.find(r.GetMember_ID())
 	if !ok {
@@ -62,14 +62,14 @@ func (v *View) SetAttributes(r *etcdserverpb.ClusterMemberAttrSetRequest) *View 
 	return &next
 }
 
-// SetVersion sets the cluster's version.
+// SetVersion returns the view with the cluster's new version.
 func (v *View) SetVersion(r *etcdserverpb.ClusterVersionSetRequest) *View {
 	next := *v
 	next.Version = r.GetVer()
 	return &next
 }
 
-// SetDowngrade begins or ends a downgrade.
+// SetDowngrade returns the view after a downgrade has begun or ended.
 func (v *View) SetDowngrade(r *etcdserverpb.DowngradeInfoSetRequest) *View {
 	next := *v
 	if next.Downgrade = ""; r.GetEnabled() {

@@ -27,9 +27,10 @@ const (
 	// Root requires the role root. The check uses the state of this member. If it fails, it is repeated after a
 	// barrier, and only then is the call denied.
 	Root
-	// RootLinearizable requires the role root, too, for changes of the cluster, its users and its roles. When these
-	// are applied, members check only the name of the user, or nothing. So the check runs after a barrier: this
-	// member has then applied every revocation of a permission and every password change that preceded the call.
+	// RootLinearizable also requires the role root. It is for changes of the cluster, its users and its roles. When
+	// such a change is applied, members check at most the role of the named user, not the credentials. So the check
+	// runs after a barrier: this member has then applied every revocation of a permission and every password change
+	// that preceded the call.
 	RootLinearizable
 	// PerKey requires a known user. The method then checks the keys or names in the request, in
 	// the view from which it answers.
@@ -38,8 +39,8 @@ const (
 	PerMessage
 )
 
-// Table has the methods by path. For PerKey and PerMessage, a comment has the required permissions.
-// machine.Rights checks those for keys, and auth.View those for users and roles.
+// Table has the methods by path. For PerKey and PerMessage, a comment lists the required permissions. machine.Rights
+// checks those for keys, and auth.View those for users and roles.
 var Table = map[string]Method{
 	"/etcdserverpb.KV/Range":       {Access: PerKey, Learner: true, HTTP: []string{"/v3/kv/range"}}, // read permission for the range
 	"/etcdserverpb.KV/RangeStream": {Access: PerKey},                                                // read permission for the range

@@ -36,10 +36,10 @@ func (d *disk) all() []prometheus.Collector {
 	return []prometheus.Collector{d.fsync, d.write, d.commit, d.save, d.checkpoint, d.defrag, d.defragmenting, d.written}
 }
 
-// AroundSync runs a sync of the log and counts its time.
+// AroundSync runs a sync of the log and records its duration.
 func (r *Registry) AroundSync(sync func() error) error { return timed(r.disk.fsync, sync) }
 
-// AroundWrite runs a write to the log, and counts its time and its bytes.
+// AroundWrite runs a write to the log and records its duration. If the write succeeds, it also counts the bytes.
 func (r *Registry) AroundWrite(bytes int, write func() error) error {
 	err := timed(r.disk.write, write)
 	if err == nil {
@@ -48,11 +48,10 @@ func (r *Registry) AroundWrite(bytes int, write func() error) error {
 	return err
 }
 
-// AroundCommit runs a commit of the store and counts its time.
+// AroundCommit runs a commit of the store and records its duration.
 func (r *Registry) AroundCommit(commit func() error) error { return timed(r.disk.commit, commit) }
 
-// AroundSave runs the conversion of a received snapshot into a store, and counts its time if it
-// succeeds.
+// AroundSave runs the conversion of a received snapshot into a store, and records its duration if it succeeds.
 func (r *Registry) AroundSave(save func() error) error {
 	began := time.Now()
 	err := save()
@@ -62,12 +61,12 @@ func (r *Registry) AroundSave(save func() error) error {
 	return err
 }
 
-// AroundCheckpoint runs a copy of the store for another member and counts its time.
+// AroundCheckpoint calls copy, which makes a copy of the store, and records its duration.
 func (r *Registry) AroundCheckpoint(copy func() error) error {
 	return timed(r.disk.checkpoint, copy)
 }
 
-// AroundDefrag runs a defragmentation and counts its time.
+// AroundDefrag runs a defragmentation and records its duration.
 func (r *Registry) AroundDefrag(defragment func() error) error {
 	r.disk.defragmenting.Inc()
 	defer r.disk.defragmenting.Dec()

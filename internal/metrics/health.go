@@ -45,7 +45,7 @@ func (r *Registry) Health(well bool) {
 	}
 }
 
-// Check counts one check behind an endpoint, "livez" or "readyz".
+// Check records the result of one named check of an endpoint, "livez" or "readyz".
 func (r *Registry) Check(endpoint, name string, well bool) {
 	status, value := "error", 0.0
 	if well {

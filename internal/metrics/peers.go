@@ -15,8 +15,8 @@ type peers struct {
 	stats func() peer.Stats
 }
 
-// Peers adds the families for the traffic between this member, local, and the others. They are
-// read at each scrape.
+// Peers adds the families for the traffic between this member and the others. local is the ID of this member. stats is
+// called at each scrape.
 func (r *Registry) Peers(local uint64, stats func() peer.Stats) {
 	r.registry.MustRegister(&peers{hex(local), stats})
 }
