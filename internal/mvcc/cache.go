@@ -38,8 +38,9 @@ func newCache(budget int64) *cache {
 	return c
 }
 
-// A scaled cache has one byte for each dataPerCached bytes of records, and at least leastScaled. A larger cache
-// would gain little, because a miss usually costs one read from the page cache of the kernel.
+// A scaled cache has one byte for each dataPerCached bytes of records, and at least leastScaled bytes, but never
+// more than cache.most. A larger cache would gain little, because a miss usually costs one read from the page
+// cache of the kernel.
 const (
 	dataPerCached = 32
 	leastScaled   = 64 << 20

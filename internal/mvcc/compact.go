@@ -84,8 +84,8 @@ func (g *garbage) compact(revision int64) (bytes int64) {
 	return bytes
 }
 
-// hashedCompactions limits the compactions that wait to be hashed. A compaction beyond this
-// limit has no hash.
+// hashedCompactions limits the backlog of hashing. A compaction gets no hash if this many earlier ones are not
+// fully swept yet.
 const hashedCompactions = 2
 
 // compaction is a compaction that is not swept yet.

@@ -22,10 +22,10 @@ type Hash struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Hash returns the hash of the keyspace at a revision; 0 means the newest one. All members
-// compute the same hash: CRC-32C over the word "key", and then over the key and the value of
-// each record that a compaction at Compacted leaves, in the order of the revisions. It does
-// not depend on the progress of the sweep.
+// Hash returns the hash of the keyspace at a revision; 0 means the newest one. All members compute the same
+// hash: CRC-32C over the word "key", and then over the revision and the encoded KeyValue of each record that a
+// compaction at Compacted leaves, in the order of the revisions. The hash does not depend on the progress of the
+// sweep.
 //
 // For the revision of a recent compaction (up to keptHashes of them), it returns the hash from before that
 // compaction. These hashes are kept in memory. Errors: errs.Compacted, errs.FutureRev, errs.TooManyRequests,
@@ -102,8 +102,8 @@ func (v *View) newHashing(revision int64) *hashing {
 	return h
 }
 
-// anyLive reports whether any key exists at revision. It is called when a compaction is
-// published, so it walks the tree only if the epochs do not reach back to revision.
+// anyLive reports whether any key exists at revision. Publish calls it after a compaction, so it must be fast:
+// it walks the tree only if the epochs do not reach back to revision.
 func (v *View) anyLive(revision int64) bool {
 	if net, ok := v.epochs.since(span{ranged: true, open: true}, revision); ok {
 		return v.tree.len() > net

@@ -18,8 +18,8 @@ type Keyspace struct {
 	store  *store.Store
 	cache  *cache
 	writer *writer
-	// sweeping is the compacted revision of the present or the last sweep. Below it, versions may
-	// be missing. A reader of an older view checks it after its reads.
+	// sweeping is the highest revision up to which a sweep has begun to delete. A read below it may miss
+	// versions. A reader of an older view checks it after its reads.
 	sweeping atomic.Int64
 	pins     pins
 	hashes   hashes

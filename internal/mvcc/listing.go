@@ -11,8 +11,8 @@ import (
 )
 
 // maxPins limits how many readers may delay the sweep at the same time. That also bounds their memory, since
-// each holds one portion. maxHeavy limits the readers that hold more: sorted or filtered lists, and lists
-// with large portions.
+// each keeps one portion. The pins of Hold count towards maxPins, but are never refused. maxHeavy limits the
+// readers that keep more: sorted or filtered lists, and lists with large portions.
 const (
 	maxPins  = 1024
 	maxHeavy = 64
@@ -83,8 +83,8 @@ func (p *pins) below(c int64) int64 {
 	return c
 }
 
-// Listing is the answer to a range request. Its size is known, and its records are not read yet. If
-// the reader may take longer than a moment, it must Pin the revision. Close must be called.
+// Listing is the answer to a range request. Its size is known, and its records are not read yet. Unless the
+// reader calls Pin, a sweep may delete the records while they are read. Close must be called.
 type Listing struct {
 	// Count and More are as in Result.
 	Count int64
@@ -137,9 +137,9 @@ func (v *View) List(r *etcdserverpb.RangeRequest, budget int) (*Listing, error) 
 	return l, nil
 }
 
-// Pin delays the sweep, so that the listed records exist until Close. heavy means that the
-// caller keeps more than one record in memory. Errors: errs.TooManyRequests if there are too
-// many pins; errs.Compacted or ErrStale if records are missing already.
+// Pin delays the sweep, so that the listed records exist until Close. heavy means that the caller keeps more
+// than one portion of records in memory. A sorted or filtered list always counts as heavy. Errors:
+// errs.TooManyRequests if there are too many pins; errs.Compacted or ErrStale if records are missing already.
 func (l *Listing) Pin(heavy bool) error {
 	if l.pin = l.view.keyspace.pins.add(l.revision, heavy || !l.walked); l.pin == nil {
 		return errs.TooManyRequests

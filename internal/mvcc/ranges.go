@@ -5,8 +5,8 @@ import (
 	"sort"
 )
 
-// Ranges is a set of keys, given as ranges of requests. Adding a range and searching a key take
-// logarithmic time for any number of ranges. The zero value is empty. It aliases its arguments.
+// Ranges is a set of keys, given as ranges of requests. With n ranges, Has and (amortized) Add take O(log² n)
+// time. The zero value is empty. The set aliases the arguments of Add.
 type Ranges struct {
 	points map[string]struct{}
 	// If hasFrom is true, the set contains every key >= from.

@@ -18,8 +18,8 @@ const (
 type node struct {
 	gen  uint64
 	live int // the number of keys in the subtree that are live at the tree's revision
-	// keys has the keys of a leaf, in the order of its slots, like heads. In an inner node they are sorted bounds: no key below
-	// kids[i] is less than the i-th one. The first bound is not used.
+	// keys has the keys of a leaf, in the order of its slots, like heads. In an inner node it has sorted lower
+	// bounds: no key in the subtree kids[i] is less than the i-th bound. The first bound is not used.
 	keys keys
 	// heads has the newest versions. The writer replaces them concurrently with reads, so readers
 	// must use head, which loads atomically.
@@ -165,7 +165,7 @@ func (w *writer) part(n *node, begin, end int) *node {
 	return c
 }
 
-// sum recomputes the live count of n from its children.
+// sum recomputes the live count of n from its children, or from its heads if n is a leaf.
 func (n *node) sum() {
 	n.live = 0
 	for _, k := range n.kids {

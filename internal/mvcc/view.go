@@ -61,13 +61,13 @@ type Result struct {
 	Count int64
 	// More means that the limit has cut the list.
 	More bool
-	// Later, if set, lists the records, and nothing else is set. An Update returns it if reading
-	// the records would delay the next entries.
+	// Later, if set, lists the records, and nothing else is set. View.Read and Update.Read set it if the records
+	// do not fit into their Room.
 	Later *Listing
 }
 
-// Range answers a request. It may read the disk. Errors: errs.Compacted,
-// errs.FutureRev, errs.InvalidSortOption, or a failure of the store.
+// Range answers a request. It may read the disk. Errors: errs.Compacted, errs.FutureRev, errs.InvalidSortOption,
+// ErrStale, or a failure of the store.
 func (v *View) Range(r *etcdserverpb.RangeRequest) (Result, error) {
 	res, _, err := v.read(r, v.keyspace.load)
 	if err := v.fresh(r.Revision); err != nil {
