@@ -29,9 +29,9 @@ type ClientConfig struct {
 	ClusterID uint64
 }
 
-// Client calls the Management endpoints of other members. The members may run upstream's etcd.
-// Each call goes to one URL and lasts no longer than its context. Any number of goroutines may
-// use a Client. An answer from another cluster fails with errs.ClusterIDMismatch.
+// Client calls the Management endpoints of other members. The members may run upstream's etcd. Each call goes to
+// one URL and lasts no longer than its context. Any number of goroutines may use a Client. If
+// ClientConfig.ClusterID is set, a call that another cluster answers fails with errs.ClusterIDMismatch.
 type Client struct {
 	http    *http.Client
 	cluster uint64
@@ -48,7 +48,8 @@ func NewClient(cfg ClientConfig) *Client {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// maxAnswer bounds the answers of all endpoints except the lease endpoints.
+// maxAnswer bounds the answers of all endpoints except the lease endpoints (maxLeaseAnswer) and pathState (no
+// limit).
 const maxAnswer = 4 << 20
 
 // answer is the answer to a request.

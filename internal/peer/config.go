@@ -117,13 +117,13 @@ func checkURLs(urls []string) error {
 // timing has all durations of a Transport. Tests use shorter ones.
 type timing struct {
 	heartbeat  time.Duration // between two link heartbeats of a stream
-	idle       time.Duration // bounds a read and a write of a stream
+	idle       time.Duration // bounds each read and each write of a stream
 	redial     time.Duration // the first pause after a failure to connect
-	redialMax  time.Duration // bounds the pause while nothing listens at the member's URL
-	refusedMax time.Duration // bounds the pause while the member refuses, or does not answer
+	redialMax  time.Duration // bounds the pause while no connection to the member can be made
+	refusedMax time.Duration // bounds the pause after any other failure, such as a refusal by the member
 	probe      time.Duration // between two probes
 	post       time.Duration // bounds a message over the pipeline, and a probe
-	bulk       time.Duration // bounds a read and a write of a snapshot
+	bulk       time.Duration // bounds each read and each write of a snapshot
 	farewell   time.Duration // time allowed for the last messages to a removed member
 }
 

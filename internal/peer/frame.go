@@ -112,7 +112,7 @@ func plausible(b []byte) error {
 // responsesField is the number of the field Message.responses, which has further messages.
 const responsesField = 14
 
-// parse decodes a message. It keeps nothing of b.
+// parse decodes a message. The result does not alias b.
 func parse(b []byte) (*raftpb.Message, error) {
 	if len(b) > large {
 		if err := plausible(b); err != nil {

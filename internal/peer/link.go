@@ -108,8 +108,8 @@ func (l *link) close() {
 }
 
 // attach makes o the stream on which messages of its kind leave, and closes the previous stream. It returns
-// false when the link is closed. The member has just dialed this one, so the next try to dial the member need
-// not wait.
+// false when the link is closed. attach also ends the backoff for dialing the member: a member that has just
+// connected is up.
 func (l *link) attach(k kind, o *outgoing) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -159,7 +159,7 @@ func (l *link) send(m *raftpb.Message) bool {
 	return l.pipeline.send(m)
 }
 
-// lost counts queued messages that did not leave, and reports them to raft.
+// lost counts queued messages that were not sent, and reports them to raft.
 func (l *link) lost(n int) {
 	if n > 0 {
 		l.counts.sentFailures.Add(uint64(n))

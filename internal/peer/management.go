@@ -61,17 +61,17 @@ type Management struct {
 	ClusterID uint64
 	// Members returns the members that this member knows, sorted by ID.
 	Members func() []Member
-	// Promote makes a learner a voter, with the authorization that the asking member forwards, and
-	// returns the members after that. The errors of promoteTexts have answers of their own.
+	// Promote makes a learner a voter, with the authorization that the asking member forwards, and returns the
+	// members after that. The errors of promoteTexts are mapped to a fixed HTTP status and text.
 	Promote func(ctx context.Context, id uint64, authorization string) ([]Member, error)
-	// HashKV returns the hash of the keys up to a revision. errs.Compacted and errs.FutureRev have
-	// answers of their own.
+	// HashKV returns the hash of the keys up to a revision. errs.Compacted and errs.FutureRev are mapped to
+	// fixed texts (hashTexts).
 	HashKV func(ctx context.Context, revision int64) (Hash, error)
 	// DowngradeEnabled reports whether a downgrade is under way. It is a linearizable read.
 	DowngradeEnabled func(ctx context.Context) (bool, error)
-	// RenewLease renews a lease and returns its TTL in seconds. LeaseTimeToLive returns its
-	// remaining time. Both need the leader. errs.LeaseNotFound and errs.TimeoutWaitAppliedIndex
-	// have answers of their own.
+	// RenewLease renews a lease and returns its TTL in seconds. LeaseTimeToLive returns its remaining time. Both
+	// need the leader. errs.LeaseNotFound and errs.TimeoutWaitAppliedIndex are mapped to a fixed HTTP status and
+	// text (leaseTexts).
 	RenewLease      func(ctx context.Context, id int64) (ttl int64, err error)
 	LeaseTimeToLive func(ctx context.Context, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error)
 	// State returns a copy of the state of this member for the requesting member (from), or

@@ -26,9 +26,8 @@ func (l *link) sendSnapshot(m *raftpb.Message) {
 	}
 }
 
-// takesSnapshots reports whether it is known which program the member runs, and so in which
-// format it reads a snapshot. Before the first exchange it is unknown: the snapshot fails, and
-// raft tries again.
+// takesSnapshots reports whether the link is to a member, not a remote, and its snapshot format is known. Before
+// the first exchange the format is unknown: the snapshot fails, and raft tries again.
 func (l *link) takesSnapshots() bool {
 	return !l.remote && l.format.Load() != 0
 }

@@ -109,8 +109,7 @@ func (t *Transport) spawn(f func()) bool {
 	return true
 }
 
-// Add connects with a member at these URLs. It does nothing for this member, and for one
-// that was added before.
+// Add connects with a member at these URLs. It does nothing if id is this member's own ID, or was added before.
 func (t *Transport) Add(id uint64, urls []string) error {
 	if err := checkURLs(urls); err != nil {
 		return fmt.Errorf("%w (of member %s)", err, formatID(id))

@@ -35,7 +35,7 @@ type addresses struct {
 	err error
 }
 
-// NewComparer returns a Comparer that looks up hosts by lookup.
+// NewComparer returns a Comparer that uses lookup to resolve hosts.
 func NewComparer(lookup LookupIP) *Comparer {
 	return &Comparer{lookup: lookup, hosts: map[string]addresses{}}
 }

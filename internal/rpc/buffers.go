@@ -40,7 +40,7 @@ func takeBuffer(n int) []byte {
 // giveBuffer keeps a buffer for takeBuffer. Nothing may refer to its bytes any more.
 func giveBuffer(b []byte) {
 	if size, ok := bufferSize(cap(b)); ok && cap(b) == 1<<size {
-		kept := b[:0] // allocated only here
+		kept := b[:0] // a separate variable, so that only this branch allocates
 		buffers[size-leastBuffer].Put(&kept)
 	}
 }

@@ -24,7 +24,9 @@ type Call struct {
 	began    int64   // when the engine began to process the input that has this call
 	started  int64   // when its inline handler started
 
-	// The connection's goroutine owns the following fields.
+	// Only the connection's goroutine writes the following fields, except for userData, which the handler writes
+	// under conn.mu. After Keep, other goroutines may read kept and userData; after KeepPayload, also whole and
+	// payload.
 	asm      assembler
 	payload  []byte
 	kept     bool
@@ -78,7 +80,7 @@ type Call struct {
 // Keep allows the call to be answered later, on any goroutine. The handler must call it before
 // another goroutine gets the Call. It returns the Call.
 func (call *Call) Keep() *Call {
-	if !call.kept { // other goroutines may read it after the first Keep
+	if !call.kept { // write it only once: other goroutines may read it after the first Keep
 		call.kept = true
 	}
 	return call

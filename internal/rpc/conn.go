@@ -294,8 +294,8 @@ func (c *Conn) settle() error {
 	}
 }
 
-// roomLocked reports whether another handler may run: the replies that wait for the socket or
-// for the client's windows are below the limit.
+// roomLocked reports whether another handler may run: the replies that wait for the socket or for the client's
+// windows, plus the room reserved for replies, do not exceed the limit WriteBuffer.
 func (c *Conn) roomLocked() bool {
 	return c.mu.out.replies()+c.mu.rooms.promised <= c.s.limits.WriteBuffer
 }
@@ -329,8 +329,8 @@ func (c *Conn) cut(err error) {
 }
 
 // finish is the last step of the connection's goroutine. If a GOAWAY must be delivered, finish waits for the
-// writer, closes the sending half, and reads for a moment longer. If it closed the socket with unread input,
-// the kernel would drop the bytes that were just sent.
+// writer, closes the sending half, and discards input for up to lingerTime or lingerBytes. If it closed the
+// socket with unread input, the kernel would drop the bytes that were just sent.
 func (c *Conn) finish(err error) {
 	c.mu.Lock()
 	if c.mu.closing && !c.mu.dead {
