@@ -88,8 +88,8 @@ func (w resultWaiter) Done(result any, err error) {
 	}{r, err}
 }
 
-// ProposeInTerm proposes r, which has a header, if this member leads in term. caller gets the
-// result.
+// ProposeInTerm proposes r if this member leads in the given term. r must have a header. The result is passed to
+// caller. Unlike Propose, it does not call Replica.Kick.
 func (p *Proposer) ProposeInTerm(term uint64, r *etcdserverpb.InternalRaftRequest, caller replica.Caller) error {
 	data, err := r.MarshalVT()
 	if err != nil {

@@ -57,8 +57,8 @@ func (l *leaderLog) ask(entry uint64) bool {
 	return l.asked <= maxAsked
 }
 
-// agrees reports whether the leader has all entries that this member has committed, as far as
-// this member has checked. While it returns false, this member must not answer client reads.
+// agrees reports whether the leader has all entries that this member has committed, as far as this member has
+// checked. While it returns false, answeredReads holds back the answers to read barriers.
 func (n *Node) agrees(leads bool, term uint64) bool {
 	return leads || n.leader.agrees && n.leader.term == term
 }

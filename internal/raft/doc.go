@@ -14,8 +14,8 @@
 //     After a restore from an old copy, a member may have committed entries that
 //     the cluster does not have, and the library would not notice;
 //   - the commit index at start is never below the applied index of the store;
-//   - a leader answers a read barrier only when it has applied an entry of its own
-//     term, also in a cluster of one member.
+//   - a leader answers no read barrier until an entry of its own term is committed,
+//     even in a cluster of one member. For its own barriers the entry must also be applied.
 //
 // One goroutine owns a Node: the loop of package replica. The tasks of Ready may run on other
 // goroutines, at most one append and one apply at a time. They come back through Appended and

@@ -29,7 +29,7 @@ type Log struct {
 	confState *raftpb.ConfState
 }
 
-// entryOverhead is the memory that an entry uses beside its data.
+// entryOverhead is the memory that an entry uses in addition to its data.
 const entryOverhead = 96
 
 func cost(e *raftpb.Entry) int64 { return int64(len(e.GetData())) + entryOverhead }

@@ -65,14 +65,14 @@ type Node struct {
 	out    Output            // the other work that was collected for Ready
 
 	applied uint64
-	// appliedTerm is the term of the last applied entry. A leader answers read barriers only if
-	// that is its own term.
+	// appliedTerm is the term of the last applied entry. A leader accepts ReadIndex only if that is its current
+	// term.
 	appliedTerm uint64
 	conf        *raftpb.ConfState // the configuration at the applied index
 	learner     bool
 	departure   departure
-	// promised is an index up to which other members may have acknowledged requests, although
-	// this one is the only voter now.
+	// promised is the commit index at the time when the last configuration change was applied. A voter that the
+	// change removed may have acknowledged requests up to that index; see CanReadLocally.
 	promised uint64
 	// final is an index up to which the log in memory never changes: these entries are
 	// committed and on disk.
@@ -223,10 +223,10 @@ func (n *Node) TransferToBest() bool {
 	return to != 0
 }
 
-// Step processes a message from another member. The Node keeps the message. Raft drops messages
-// that it cannot use, such as a proposal while there is no leader, or a message from a sender
-// that is not a member. An error means that this member must stop: it has lost entries of its
-// log, or has committed entries that its leader does not have.
+// Step processes a message from another member. The Node keeps the message. Raft drops messages that it cannot
+// use, such as a proposal while there is no leader, or a response from a sender that is not a member. An error
+// means that this member must stop: it has lost entries of its log, or has committed entries that its leader
+// does not have.
 //
 // The caller must have refused messages that make the library panic: a context of an unexpected
 // length, or a type that is never sent.

@@ -11,8 +11,8 @@ import (
 // leader, leadership is being transferred, or too many entries are uncommitted.
 var ErrDropped = raft.ErrProposalDropped
 
-// Propose proposes entries with data as one batch. The Node keeps the data. With ErrDropped none
-// of the entries is in a log, and none ever will be.
+// Propose proposes the entries as one batch. The Node keeps their data. If Propose returns ErrDropped, none of
+// the entries is in a log, and none ever will be.
 func (n *Node) Propose(entries []*raftpb.Entry) error {
 	if !n.Status().IsLeader || !n.mayOmitData(entries) {
 		return n.propose(entries)
@@ -72,7 +72,8 @@ func (n *Node) onItsWay(index uint64) (is bool) {
 }
 
 func (n *Node) propose(entries []*raftpb.Entry) error {
-	// A message to a leader that was removed is lost without an error.
+	// Status reports no leader if the leader was removed. The library would still forward the proposal to that
+	// member, and the proposal would be lost without an error.
 	if n.Status().Leader == 0 {
 		return ErrDropped
 	}
@@ -83,9 +84,9 @@ func (n *Node) propose(entries []*raftpb.Entry) error {
 	})
 }
 
-// ProposeChange proposes a configuration change, as an entry of its own. With ErrDropped it is in no log and
-// never will be. ErrDropped is also returned until this member has applied the previous change and an entry
-// of the current term.
+// ProposeChange proposes a configuration change, as an entry of its own. If it returns ErrDropped, the change is
+// in no log and never will be. ErrDropped is also returned until this member has applied the previous change and
+// an entry of the current term.
 func (n *Node) ProposeChange(data []byte) error {
 	s := n.Status()
 	// The leader must have applied an entry of its own term. Until then, its library replaces a
@@ -103,8 +104,8 @@ func (n *Node) ProposeChange(data []byte) error {
 	return nil
 }
 
-// StepProposals processes a MsgProp from another member. With ErrDropped the proposals are in no
-// log and were not forwarded, and the caller may try again with the same message.
+// StepProposals processes a MsgProp from another member. If it returns ErrDropped, the proposals are in no log
+// and were not forwarded, and the caller may try again with the same message.
 func (n *Node) StepProposals(m *raftpb.Message) error {
 	s := n.Status()
 	n.activity.note(m.GetFrom())

@@ -47,8 +47,8 @@ func (n *Node) MayLeave(refusedBy uint64) bool {
 	return isMember(n.conf, n.id) || !slices.Contains(n.conf.GetLearners(), refusedBy)
 }
 
-// MostRefuse reports whether most of the other voters are among the members that refuse the
-// connections of this one. They have applied its removal.
+// MostRefuse reports whether a majority of the other voters is among the members that refuse the connections of
+// this one. They have applied its removal.
 func (n *Node) MostRefuse(refusing []uint64) bool {
 	others, refuse := 0, 0
 	for _, id := range n.conf.GetVoters() {
@@ -94,10 +94,10 @@ func (n *Node) OwnRemoval(e *raftpb.Entry) (request uint64, own bool) {
 	return c.GetId(), true
 }
 
-// FinalHeartbeats returns heartbeats for the other members if this one was removed while it led;
-// otherwise nil. They carry the commit index, which includes the removal. The leader has
-// stepped down and raft sends nothing more. Members without the entry get no heartbeat: they
-// must soon vote for a member that has it.
+// FinalHeartbeats returns heartbeats for the other members if this one was removed while it led; otherwise nil.
+// They carry the commit index, which includes the removal. The leader has stepped down and raft sends nothing
+// more. Members that lack the removal entry get no heartbeat, because it would delay their vote for a member
+// that has the entry.
 func (n *Node) FinalHeartbeats() []*raftpb.Message {
 	var out []*raftpb.Message
 	d := &n.departure
@@ -113,9 +113,10 @@ func (n *Node) FinalHeartbeats() []*raftpb.Message {
 	return out
 }
 
-// RemovalMessages returns, once, a final MsgApp for each member that the last applied entries
-// removed. It has the entries that the member may lack, up to the removal. Raft stops sending to
-// removed members, but a client may wait at one of them for the answer to that removal.
+// RemovalMessages returns, once, a final MsgApp for each member that the last applied entries removed. Only a
+// leader has such messages. Each has up to maxMessageBytes of the applied entries that the member may lack. A
+// member that needs compacted entries gets none. Raft stops sending to removed members, but a client may wait at
+// one of them for the answer to that removal.
 func (n *Node) RemovalMessages() []*raftpb.Message {
 	out := n.removals
 	n.removals = nil

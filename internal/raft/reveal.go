@@ -21,7 +21,7 @@ func (n *Node) concealCommit(m *raftpb.Message) {
 }
 
 // revealCommit sends the commit index to the members that have the last configuration change, if this member
-// leads. Otherwise they would wait for the next heartbeat.
+// leads. Without this message they would wait for the next heartbeat.
 func (n *Node) revealCommit() {
 	s := n.raw.BasicStatus()
 	if s.RaftState != raft.StateLeader {

@@ -72,8 +72,8 @@ func (n *Node) Unpin() {
 	n.sending, n.log.pin = 0, 0
 }
 
-// LetGo unconditionally stops keeping the log for a snapshot. The receiver will need another
-// snapshot.
+// LetGo unconditionally stops keeping the log for a snapshot. The receiver needs another snapshot if the entries
+// after this one are then compacted.
 func (n *Node) LetGo() { n.sending, n.log.pin = 0, 0 }
 
 // sent records the receiver of a snapshot.

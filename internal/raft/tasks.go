@@ -52,8 +52,7 @@ type Apply struct {
 // Index returns the index of the last entry of the task.
 func (a *Apply) Index() uint64 { return a.Entries[len(a.Entries)-1].GetIndex() }
 
-// Ready returns all pending work. It returns nothing if the Node waits for tasks, ticks or
-// messages.
+// Ready returns all pending work, or an empty Output if there is none.
 func (n *Node) Ready() Output {
 	n.collect()
 	out := n.out

@@ -15,10 +15,10 @@ import (
 // KV is the part of a cluster that the recipes use. The recipes pass its errors on to their callers.
 type KV interface {
 	Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error)
-	// Txn may retry a transaction if its answer was lost. The first attempt may then be applied late.
-	// The transactions of the recipes compare revisions, so a late duplicate changes nothing. The
-	// exception is the first write of a key, which only checks that the key is absent. See
-	// Ticket.Late.
+	// Txn may retry a transaction if its answer was lost. The first attempt may then be applied late. Most
+	// transactions of the recipes compare the mod revision, so a late duplicate changes nothing. The first write
+	// of a key only checks that the key is absent; see Ticket.Late. Proclaim and Resign compare only the
+	// creation revision if Leadership.Modified is 0, and Unlock compares nothing.
 	Txn(ctx context.Context, r *etcdserverpb.TxnRequest) (*etcdserverpb.TxnResponse, error)
 	// Watch watches key, or the range [key, end), beginning at the given start revision. The caller closes
 	// the returned Watch.
@@ -87,13 +87,13 @@ type Ticket struct {
 	// Behind, if set, is the prefix of the keys to wait for. By default, these are the keys for
 	// Name.
 	Behind []byte
-	// Late, if set, makes the caller responsible for deleting the key of a cancelled call.
-	// It is called when the pending write has finished. If Late is nil, the call deletes the
-	// key itself, unless another call with the same lease may be using it.
+	// Late, if set, makes the caller responsible for deleting the key of a call that fails or is cancelled. If
+	// the call is cancelled while its write is pending, Late is called when that write has finished. If Late is
+	// nil, the call deletes the key itself, unless another call with the same lease may be using it.
 	Late func()
-	// Go, if set, starts the goroutine that writes the key. That goroutine may outlive a cancelled call by
-	// twice leaveTimeout: once for the write, once for the deletion. Once Session has ended, Go need not
-	// start the goroutine.
+	// Go, if set, starts the goroutine that writes the key. That goroutine may outlive a cancelled call by up to
+	// twice leaveTimeout: once for the write, once for the deletion. Once Session has ended, Go need not start
+	// the goroutine.
 	Go func(func())
 	// Session, if set, ends when the lease is given up. The write and its goroutine end with
 	// it.
@@ -223,8 +223,8 @@ func stillQueued(ctx context.Context, kv KV, at *place) (value []byte, ok bool, 
 	return now.Value, true, nil
 }
 
-// acquire blocks until the ticket's key is the oldest one, and returns its place. If the lease ends
-// meanwhile, it returns the error passed as expired.
+// acquire writes the ticket's key, blocks until no older key is left for its name (or under t.Behind, if set),
+// and returns the key's place. If the lease ends meanwhile, it returns the error passed as expired.
 func acquire(ctx context.Context, kv KV, t Ticket, expired error) (*place, error) {
 	for waited := false; ; waited = true {
 		at, err := queue(ctx, kv, t)

@@ -25,8 +25,9 @@ type appends struct {
 // disk does not block the loop.
 const slowSync = 5 * time.Millisecond
 
-// gather returns the append tasks to write, and whether they need a sync. A commit index alone
-// is parked: no caller waits for it, and the next task writes it, or a newer one.
+// gather returns the append tasks to write, and whether they need a sync. A HardState that changes only the
+// commit index is parked, because no caller waits for it. The next synced task writes that commit index or a
+// newer one; writeParked writes it if no such task comes.
 func (s *appends) gather(given []*raft.Append) (tasks []*raft.Append, sync bool) {
 	for _, a := range given {
 		if !a.MustSync {

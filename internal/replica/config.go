@@ -20,27 +20,26 @@ type Config struct {
 	OnAnswered func()
 	// Now returns the time since some fixed moment.
 	Now func() time.Duration
-	// Send sends messages to other members. It keeps them, and does not block. It may be nil if
-	// the cluster will always have one member.
+	// Send sends messages to other members. It may keep them, and must not block. It may be nil if the cluster
+	// will always have one member.
 	Send func(messages []*raftpb.Message)
 	// FirstRead seeds the read barrier IDs: the first one is FirstRead+1. The IDs must be unique
 	// among all members and all their starts. Otherwise a late answer could be taken for the
 	// answer to another barrier.
 	FirstRead uint64
-	// Connected, if set, reports whether this member is connected with another. Proposals for a leader wait
+	// Connected, if set, reports whether this member is connected to the member id. Proposals for a leader wait
 	// for the connection, up to half of RequestTicks, because messages sent before it exists may be lost.
-	// Connected is called on the loop's goroutine and does not block.
+	// Connected is called on the loop's goroutine and must not block.
 	Connected func(id uint64) bool
-	// OnConfChange, if set, is called when the configuration has changed, on the loop's
-	// goroutine and after the new one was published. It does not block.
+	// OnConfChange, if set, is called when the configuration has changed, on the loop's goroutine and after the
+	// new one was published. It must not block.
 	OnConfChange func()
-	// OnBecomeLeader, if set, is called when this member leads and is about to apply the first entry
-	// of its term. If it is the only member, the call may come later. It may run on the
-	// goroutine of a stage, and does not block.
+	// OnBecomeLeader, if set, is called when this member leads and is about to apply the first entry of its
+	// term. If it is the only member, the call may come later. It may run on the goroutine of a stage, and must
+	// not block.
 	OnBecomeLeader func(term uint64)
-	// Retained, if set, returns the last entry that may be deleted from the log on disk. Entries
-	// that the state needs are kept regardless. It is called on the loop's goroutine and does not
-	// block.
+	// Retained, if set, returns the last entry that may be deleted from the log on disk. Entries that the state
+	// needs are kept regardless. Retained is called on the loop's goroutine and must not block.
 	Retained func() uint64
 	// SlowAppend is how long an append may take before a leader transfers its leadership; 0
 	// disables that.
@@ -57,9 +56,9 @@ type State interface {
 	// them. wanted reports whether a caller waits for an entry. For each such entry Apply calls
 	// done, once, after the publication.
 	//
-	// It returns its decision for each configuration change among the entries, and the
-	// configuration after them. An error means that this member cannot continue. Apply keeps
-	// nothing of entries, but may alias their data.
+	// It returns its decision for each configuration change among the entries, and the configuration after them.
+	// An error means that this member cannot continue. Apply must not keep the entries, but may alias their
+	// data.
 	Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done func(id uint64, result any, err error)) (changes []*raftpb.ConfChange, conf *raftpb.ConfState, err error)
 	// Durable returns the last entry with effects that survive a power cut.
 	Durable() uint64

@@ -11,9 +11,9 @@ import (
 	"etcd.alt/internal/raft"
 )
 
-// Core is the loop without its goroutines. Its owner calls Turn when there is something in the
-// inbox; Turn does all pending work. Turn and Finish belong to the owner, and some methods to
-// Stages. All other exported methods may be called on any goroutine.
+// Core is the loop without its goroutines. Its owner calls Turn when there is something in the inbox; Turn does
+// all pending work. Only the owner calls Turn and Finish. Only Stages calls WriteLog, ApplyEntries, PrepareLog,
+// MakeCheckpoint and InstallSnapshot. All other exported methods may be called on any goroutine.
 type Core struct {
 	c      Config
 	stages Stages

@@ -1,6 +1,6 @@
-// Package replica is the loop that owns the consensus of a member: the raft value, and its log
-// on disk. Proposals, read barriers and messages of other members go in. Committed entries go
-// to the state machine, and answers come back.
+// Package replica is the loop that owns the consensus of a member: the raft.Node and its log on disk. Proposals,
+// read barriers and messages of other members go in. Committed entries go to the state machine, and answers come
+// back.
 //
 // A request passes these stages:
 //
@@ -14,9 +14,8 @@
 // runs it. A handoff to another goroutine costs a wake-up on an idle machine, and gains overlap
 // on a busy one.
 //
-// A failed sync ends the member. Nothing is acknowledged after it, and it is not repeated,
-// because the page cache may have dropped the data. A panic in a turn ends the process, on
-// whichever goroutine it happens.
+// A failed sync ends the member. Nothing is acknowledged after it, and the sync is not retried, because the page
+// cache may have dropped the data. A panic in a turn ends the process, on whichever goroutine it happens.
 //
 // The package does not interpret entries or answers. It reads no clock: ticks and the monotonic
 // time come in from outside.

@@ -28,8 +28,8 @@ const (
 	maxQueuedBytes     = raft.MaxEntryBytes
 	maxQueuedProposals = 200_000
 	maxQueuedReads     = 200_000
-	// Messages of other members may be lost; they are sent again. There is room for the largest
-	// message and a few small ones.
+	// Raft tolerates the loss of messages from other members, although a lost proposal times out. There is room
+	// for the largest message and a few small ones.
 	maxQueuedMessages     = 50_000
 	maxQueuedMessageBytes = raft.LargestMessage + 1<<20
 )
@@ -47,8 +47,8 @@ type proposal struct {
 	deadline int64        // tick of its timeout
 }
 
-// inbox has everything that waits for the loop. Any goroutine may add to it; the loop takes all
-// of it.
+// inbox has everything that waits for the loop. Any goroutine may add to it; the loop takes everything at once,
+// except for proposals (see take).
 type inbox struct {
 	mu struct {
 		sync.Mutex
@@ -260,7 +260,8 @@ func (b *batch) empty() bool {
 	return b.broken == nil && b.transfer == 0 && !b.installed && b.copied == nil && len(b.sent)+len(b.proposals)+len(b.reads)+len(b.messages)+len(b.lost)+b.ticks+len(b.appended)+len(b.applied) == 0
 }
 
-// maxBatchBytes bounds the entries that are proposed, and so written and synced, at once.
+// maxBatchBytes bounds the entries that are proposed, and so written and synced, at once. A larger proposal is a
+// batch of its own.
 const maxBatchBytes = 4 << 20
 
 // take moves the contents of the inbox into the given batch, and reuses the batch's slices. Proposals are

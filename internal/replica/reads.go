@@ -74,7 +74,8 @@ func (r *reads) release(applied uint64) bool {
 	return n > 0
 }
 
-// retry abandons the pending round, which will get no answer. It reports whether there was one.
+// retry abandons the pending round and moves its readers to the next one. It reports whether a round was
+// pending.
 func (r *reads) retry() bool {
 	if len(r.round) == 0 {
 		return false

@@ -5,11 +5,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Followers forward their proposals to the leader and never resend them. Raft drops them if the
-// leader is transferring its leadership, or has just lost it. Their clients would wait for a
-// timeout, as a follower cannot know that a proposal was dropped. So they are kept here until
-// this member leads again, or can forward them to the next leader. A dropped proposal is in no
-// log, so none is logged twice.
+// Followers forward their proposals to the leader and never resend them. Raft drops them if the leader is
+// transferring its leadership, or has just lost it. Their clients would wait for a timeout, as a follower cannot
+// know that a proposal was dropped. So the proposals are kept here, for up to half of RequestTicks, until this
+// member leads again or can forward them to the next leader. A dropped proposal is in no log, so none is logged
+// twice.
 
 // maxRelayedBytes limits the proposals that are kept. Above it they are dropped.
 const maxRelayedBytes = 16 << 20
@@ -45,7 +45,8 @@ func (r *Core) handsOver(m *raftpb.Message) bool {
 	return r.ownRemoval(m.GetEntries()) != 0 && r.c.Node.Status().IsLeader && r.c.Node.TransferToBest()
 }
 
-// accepts reports whether raft has logged or forwarded proposals of another member.
+// accepts offers proposals of another member to raft, and reports whether raft has logged or forwarded them. It
+// offers nothing while leaderAway is true.
 func (r *Core) accepts(m *raftpb.Message) bool {
 	return !r.leaderAway() && r.c.Node.StepProposals(m) == nil
 }

@@ -18,7 +18,7 @@ func (r *Core) Propose(id uint64, data []byte, c Caller) error {
 	return r.inbox.propose(proposal{id: id, data: data, caller: c}, r.c.RequestTicks)
 }
 
-// maxGap is how many committed entries may wait to be applied before requests are refused.
+// maxGap is how many committed entries may wait to be applied before Propose refuses requests.
 const maxGap = 5000
 
 // ProposeInTerm does the same as Propose for a decision of the leader of a term, such as the
@@ -29,9 +29,9 @@ func (r *Core) ProposeInTerm(term, id uint64, data []byte, c Caller) error {
 	return r.inbox.propose(proposal{id: id, data: data, caller: c, term: term}, r.c.RequestTicks)
 }
 
-// ProposeChange does the same as Propose for a configuration change, a raftpb.ConfChange with
-// that ID. It waits until other changes are applied. allowed, if not nil, is called on the
-// loop's goroutine before each attempt. If it returns an error, c gets that error and nothing
+// ProposeChange does the same as Propose for a configuration change, a raftpb.ConfChange with that ID. The limit
+// maxGap does not apply. The change is held until earlier changes are applied. The callback allowed, if not nil,
+// is called on the loop's goroutine before each attempt. If it returns an error, c gets that error and nothing
 // was logged.
 func (r *Core) ProposeChange(id uint64, data []byte, allowed func() error, c Caller) error {
 	return r.inbox.propose(proposal{id: id, data: data, caller: c, change: true, allowed: allowed}, r.c.RequestTicks)
@@ -59,8 +59,8 @@ func (r *Core) TransferToBest() { r.inbox.transfer(anybody) }
 // anybody stands for any member; it is no member's ID.
 const anybody = math.MaxUint64
 
-// ReportRemoved reports that another member says this one was removed from the cluster. This member may not
-// have received the removal itself. If most of the other voters have reported it, the replica stops with
+// ReportRemoved reports that another member says this one was removed from the cluster. This member may not have
+// received the removal itself. If a majority of the other voters has reported it, the replica stops with
 // ErrRemoved after RetryTicks, so that messages in flight can still arrive. Otherwise it stops after
 // RequestTicks, unless the others may still need it.
 func (r *Core) ReportRemoved(by uint64) { r.inbox.reportRemoved(by) }

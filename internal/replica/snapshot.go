@@ -71,9 +71,9 @@ func (r *Core) beginInstall() error {
 	return nil
 }
 
-// InstallSnapshot is the install stage. It replaces state and log, writes the rest of the task,
-// and reports to the inbox. After a crash at any moment the member has the old state with the
-// old log, or the new state and can finish the install.
+// InstallSnapshot is the install stage. It replaces state and log, writes the rest of the task, and reports to
+// the inbox. After a crash at any moment, either the member has the old state with the old log, or it has the
+// new state and can finish the install.
 func (r *Core) InstallSnapshot(a *raft.Append) { r.inbox.putInstalled(r.installSnapshot(a)) }
 
 func (r *Core) installSnapshot(a *raft.Append) error {

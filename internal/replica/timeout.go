@@ -20,8 +20,8 @@ var (
 	errConnectionLost = timeout{errs.TimeoutDueToConnectionLost}
 )
 
-// timedOut returns the error of a proposal after its deadline. If there is no connected leader now, the
-// likely cause is the lost connection. If the leader or the term has changed since the proposal was made, it
+// timedOut returns the error of a proposal after its deadline. If there is no connected leader now, the likely
+// cause is the lost connection. If the leader or the term has changed since the proposal was made, the proposal
 // may have been lost with the earlier leader.
 func (r *Core) timedOut(deadline int64) error {
 	s := r.c.Node.Status()

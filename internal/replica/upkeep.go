@@ -24,8 +24,8 @@ const (
 	// pinnedBytes limits the log while a snapshot is being sent. Above it the log is no longer
 	// kept for the receiver.
 	pinnedBytes = 512 << 20
-	// maxLogBytes limits the unapplied entries in memory: above it no more proposals are
-	// accepted. It is four batches (maxBatchBytes) below the limit at which raft drops proposals.
+	// maxLogBytes limits the unapplied entries in memory: above it new proposals stay in the inbox. It is four
+	// batches (maxBatchBytes) below the limit at which raft drops proposals.
 	maxLogBytes = 48 << 20
 	// prepareRetryTicks is the pause after a segment could not be prepared, so that a full disk
 	// is not filled again ten times a second.
@@ -80,8 +80,8 @@ func (r *Core) upkeep() error {
 	return nil
 }
 
-// trim forgets entries in memory that no active follower needs. A follower that is too far
-// behind gets a snapshot.
+// trim drops applied entries from memory, within the limits KeptEntries and keptBytes. Entries that an active
+// follower needs are kept up to followerBytes. A follower that is further behind gets a snapshot.
 func (r *Core) trim() {
 	node := r.c.Node
 	if node.Pinned() != 0 && node.LogBytes() > pinnedBytes {
