@@ -111,8 +111,9 @@ func (c *Conn) dropQueueLocked(call *Call) {
 
 // nextTurnLocked selects the call that sends DATA next. Small and bulk calls alternate, and each
 // kind is in order. Bulk calls leave connReserve of the client's connection window to the others,
-// so that a watch event never waits for a large reply. allow is how much of the connection window
-// may be used. call is nil if none can send.
+// so that a large reply does not hold up watch events; the reserve is released if it blocks bulk
+// calls for reserveStall. allow is how much of the connection window may be used. call is nil if
+// none can send.
 func (c *Conn) nextTurnLocked() (call *Call, allow int64) {
 	o := &c.mu.out
 	for !o.small.empty() && o.small.first().bulk { // its queue has grown since it was added
@@ -206,8 +207,9 @@ func (c *Conn) endLocked(call *Call, block []byte) {
 	}
 }
 
-// endedLocked writes the last frame of a call, unless DATA had the end flag, and closes the
-// call. If the client has not ended its half, it gets a reset.
+// endedLocked writes the last frame of a call and closes the call. done means that the last DATA
+// frame had END_STREAM, so no further frame is needed. If the client has not ended its half, the
+// stream is reset.
 func (c *Conn) endedLocked(call *Call, done bool) {
 	o := &c.mu.out
 	switch {

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// local replaces the socket of a Conn for one call from inside the process. No frames are
-// written. Replies gather in the call's queue, with closed windows, until LocalCall.Recv reads
-// them. Conn.mu guards failure, and is the lock of the condition.
+// local replaces the socket of a Conn for one call from inside the process. No frames are written.
+// The send windows stay at zero, so replies remain in the call's queue until LocalCall.Recv reads
+// them. Conn.mu guards the field failure.
 type local struct {
 	remote, at net.Addr
 	moved      sync.Cond      // on Conn.mu: data was added or read, or the call has ended

@@ -45,7 +45,8 @@ func (c *Conn) flood() error {
 	return nil
 }
 
-// floodLocked does the same as flood, but frames that answer sent DATA are free.
+// floodLocked is like flood, but first uses up the free frames that the client is allowed in
+// response to DATA; see outbox.answers.
 func (c *Conn) floodLocked() error {
 	if o := &c.mu.out; o.answers > 0 {
 		o.answers--

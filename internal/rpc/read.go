@@ -76,7 +76,7 @@ type calmDown string
 
 func (e calmDown) Error() string { return string(e) }
 
-// goAway writes the reason why the connection ends; finish delivers it.
+// goAway queues a GOAWAY frame with the reason why the connection ends. Conn.finish sends it.
 func (c *Conn) goAway(code http2.ErrCode, debug string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -49,7 +49,8 @@ func (call *Call) ReserveReply(size int, ready func()) bool {
 	return false
 }
 
-// madeLocked ends the reservation of a call. It is called when the call is answered.
+// madeLocked releases the room that a call has reserved for its reply. It is called when the call
+// is answered, becomes a stream, or is closed.
 func (c *Conn) madeLocked(call *Call) {
 	if call.promised > 0 {
 		c.mu.rooms.promised -= call.promised

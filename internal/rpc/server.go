@@ -52,7 +52,7 @@ type Options struct {
 	Limits Limits
 	// OnBurstHandled, if set, is called on a connection's goroutine when all its input was handled and
 	// at least one inline handler ran since the last call. The replies are flushed afterwards.
-	// It must not block.
+	// LocalCall.CloseSend also calls it, after running an inline handler. It must not block.
 	OnBurstHandled func()
 	// NewState, if set, creates the value that Conn.State returns. It is called once per HTTP/2
 	// connection, before the first call, and once per LocalCall.

@@ -52,7 +52,7 @@ type SizedWriter struct {
 // pieceBytes is the largest piece that Write sends.
 const pieceBytes = 64 << 10
 
-// Buffer returns an empty buffer with room for n bytes, for Send. It waits while the stream has more than Limits.StreamBuffer queued.
+// Buffer returns an empty buffer with room for n bytes, for Send. It blocks under the same conditions as Stream.Send.
 func (w *SizedWriter) Buffer(n int) ([]byte, error) {
 	c := w.s.call.conn
 	c.mu.Lock()

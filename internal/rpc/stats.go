@@ -42,7 +42,7 @@ func (l *Latency) observe(d time.Duration) {
 type Stats struct {
 	Connections int // open HTTP/2 connections
 	Methods     []MethodStats
-	Unknown     uint64 // calls that were refused before their method was known
+	Unknown     uint64 // requests that were refused because of their headers, such as an unknown method
 }
 
 // counters has the counters of a connection, under its lock, so that counting a call costs an

@@ -70,7 +70,7 @@ func (c *Conn) startStream(call *Call) {
 
 // Stream continues a kept call on a goroutine of its own, to send a reply in pieces. The caller
 // must not use the Call afterwards. If the call has ended, Stream does not call h and returns
-// false. Recv returns io.EOF, because the inline handler has got the request.
+// false. Recv returns io.EOF, because the inline handler has already received the request.
 func (call *Call) Stream(h StreamHandler) bool {
 	c := call.conn
 	call.Context()
@@ -249,8 +249,9 @@ func (c *Conn) streamData(call *Call, data []byte, end bool) {
 	}
 }
 
-// Send sends m. It blocks while the stream has more than Limits.StreamBuffer queued. m is not
-// kept. An error means that the call has ended, or that m cannot be encoded.
+// Send sends m. It blocks while the stream has more than Limits.StreamBuffer queued, or more than
+// Limits.WriteBuffer waits for the socket. Send does not retain m. An error means that the call has
+// ended, or that m cannot be encoded.
 func (s *Stream) Send(m Message) error {
 	n := m.SizeVT()
 	buf := messageBuffer(n)

@@ -109,9 +109,10 @@ var (
 	drainPing     = [8]byte{'d', 'r', 'a', 'i', 'n', 0, 0, 0}
 )
 
-// Draining has two steps, so that calls already in flight are still served. First the server
-// sends GOAWAY with the highest possible stream ID, and a PING. After the acknowledgement, or
-// after drainWait, it sends GOAWAY with the last ID seen. The connection ends with its last call.
+// drainPhase is the progress of a connection's drain. Draining has two steps, so that calls already
+// in flight are still served. First the server sends GOAWAY with the highest possible stream ID,
+// and a PING. After the acknowledgement, or after drainWait, it sends GOAWAY with the ID of the
+// last accepted stream. The connection ends with its last call.
 type drainPhase int
 
 const (
@@ -138,8 +139,8 @@ func (c *Conn) drainLocked() {
 	c.wakeAtLocked(c.mu.drainAt)
 }
 
-// onPingAck ends a keepalive check, or continues a drain. It runs on the connection's
-// goroutine, so maxID includes every stream that the client opened before its answer.
+// onPingAck ends a keepalive check, or continues a drain. It runs on the connection's goroutine, so
+// every stream that the client opened before its acknowledgement has been processed.
 func (c *Conn) onPingAck(data [8]byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

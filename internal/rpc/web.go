@@ -60,7 +60,7 @@ func (s *Server) handshake(nc net.Conn, br *bufio.Reader) (protocol, *tls.Connec
 		// An HTTP/1 request differs from the preface within its first few bytes.
 		if string(b) != http2.ClientPreface[:n] {
 			spoken := protoNone
-			if b[0] >= ' ' { // TLS on a plain URL, for example, has no line to wait for
+			if b[0] >= ' ' { // binary input, such as TLS on a plain listener, may never contain a newline
 				spoken, err = sniffH1(br)
 			}
 			if spoken == protoNone && err == nil {

@@ -46,9 +46,9 @@ func (o *outbox) pending() int { return o.backlog() + o.queued }
 // client that leaves one stream unread can still make calls.
 func (o *outbox) replies() int { return o.pending() - o.streamed }
 
-// flushLocked tries once to send the output, and never blocks; the writer sends the rest. It
-// releases the lock during the system call. If another write is running, it returns at once,
-// because that one checks for new output at its end.
+// flushLocked sends as much of the output as the socket accepts without blocking; the writer sends
+// the rest. It releases the lock during the system call. If another write is running, it returns at
+// once, because that write checks for new output when it ends.
 func (c *Conn) flushLocked() {
 	o := &c.mu.out
 	for !o.writing && !o.blocked && !c.mu.dead {
@@ -152,8 +152,8 @@ func (c *Conn) startWriterLocked() {
 // Server.Close waits for it.
 func (c *Conn) routineWrite() {
 	defer c.s.wg.Done()
-	// A TLS write that timed out cannot be continued, so its pieces are small. A plain write
-	// returns how many bytes were sent.
+	// Each piece has WriteStall to be written. A TLS write cannot be continued after a timeout, so
+	// TLS pieces are small. A plain write is continued if it has sent any bytes.
 	piece := 64 << 10
 	if c.raw == nil {
 		piece = 16 << 10

@@ -7,8 +7,9 @@ import (
 	"unsafe"
 )
 
-// read and write are read(2) and write(2) on a non-blocking socket. They use RawSyscall to bypass Go's scheduler. An ordinary system call
-// wakes sysmon, which then polls every 20 µs for blocked calls. With small requests that took an eighth of the CPU.
+// read and write are read(2) and write(2) on a non-blocking socket. They use RawSyscall to bypass Go's scheduler. An
+// ordinary system call wakes sysmon, which then polls every 20 µs for blocked calls. With small requests, that polling
+// took an eighth of the CPU time.
 
 func read(fd int, b []byte) (int, error)  { return call(syscall.SYS_READ, fd, b) }
 func write(fd int, b []byte) (int, error) { return call(syscall.SYS_WRITE, fd, b) }
