@@ -20,8 +20,8 @@ import (
 const (
 	// wholeVisits limits the index entries that the goroutine of a connection visits for an estimate.
 	wholeVisits = 512
-	// maxHeavyWrites limits the pending writes with answers that hold more than heavyList bytes
-	// of lists in memory, because they are sorted or filtered.
+	// maxHeavyWrites limits the pending heavy writes. A write is heavy if the sorted or filtered
+	// lists of its answer hold more than heavyList bytes in memory.
 	maxHeavyWrites = 16
 	heavyList      = 1 << 20
 )
@@ -100,8 +100,8 @@ func (s *Service) admitHeavy(c *rpc.Call) bool {
 	return true
 }
 
-// readsForAnswer reports whether an operation reads records for its answer. Most writes have
-// none, and need no estimate from the index.
+// readsForAnswer reports whether any of ops reads records for its answer. Most writes read none,
+// and need no estimate from the index.
 func readsForAnswer(ops []*etcdserverpb.RequestOp) bool {
 	for _, op := range ops {
 		switch o := op.GetRequest().(type) {

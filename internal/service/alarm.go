@@ -67,8 +67,8 @@ func (s *Service) hasRoom(cost, copied int64) bool {
 	return cost == 0 || s.c.Space.Admit(cost+copied)
 }
 
-// raiseNoSpace proposes the alarm NOSPACE of this member, unless it is raised already. It does
-// not wait for the result.
+// raiseNoSpace proposes the alarm NOSPACE of this member, unless the alarm is already raised or its
+// proposal is pending. It does not wait for the result.
 func (s *Service) raiseNoSpace() {
 	self := member.Alarm{MemberID: s.c.MemberID, Type: etcdserverpb.AlarmType_NOSPACE}
 	view := s.c.Machine.View()

@@ -204,8 +204,9 @@ func (p *pieces) records(field protowire.Number, records [][]byte, later *mvcc.L
 // deletion of compacted records.
 const longestAnswer = time.Hour
 
-// reply answers a write that was just applied, on the goroutine that applies entries. It
-// encodes a small answer at once. A worker reads and sends the rest of a large one.
+// reply answers a write that was just applied, on the goroutine that applies entries. An answer
+// without listings goes to replyWhole. Otherwise a worker reads the records of the listings and
+// sends the answer.
 func (s *Service) reply(c *rpc.Call, a *answer) {
 	listings := a.result.Listings()
 	if len(listings) == 0 {

@@ -52,8 +52,8 @@ func (s *Service) administer(what *replicated) func(*rpc.Call) {
 	}
 }
 
-// textual returns an error if a string of a message is not valid UTF-8. No other request could
-// name such a user or role.
+// textual returns an error if a top-level, non-repeated string field of m is not valid UTF-8. Later
+// requests could not refer to a user or role with such a name.
 func textual(m proto.Message) (err error) {
 	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		if f.Kind() == protoreflect.StringKind && !f.IsList() && !utf8.ValidString(v.String()) {
@@ -321,8 +321,8 @@ func (s *Service) authenticate(ctx context.Context, stream *rpc.Stream) error {
 	return stream.Send(&etcdserverpb.AuthenticateResponse{Header: s.protoHeader(revision), Token: token})
 }
 
-// logIn compares a password and makes the token. The comparison counts only if the user still
-// has the same hash when the login is applied.
+// logIn verifies a password and issues a token. If the user's hash has changed by the time the
+// login is applied, logIn starts over.
 func (s *Service) logIn(ctx context.Context, a access.CallInfo, name, pass string) (token string, revision int64, err error) {
 	if !s.c.Machine.View().Auth.Enabled {
 		if err := s.proposer.CatchUp(ctx); err != nil {

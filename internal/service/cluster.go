@@ -55,7 +55,7 @@ func (s *Service) addMember(c *rpc.Call, urls []string, learner bool) {
 	added := member.Member{ID: s.c.Machine.View().Members.NewID(urls, time.Now().Unix()), PeerURLs: urls, Learner: learner}
 	change, err := member.Add(added)
 	s.proposeChange(c, change, err, allowed, func(v *member.View) bool {
-		// If another client adds a member with the same URLs in the same second, it has the same ID.
+		// If another client adds a member with the same URLs in the same second, both members get the same ID.
 		one, ok := v.Get(added.ID)
 		return ok && one.Learner == learner
 	}, func() {

@@ -108,8 +108,8 @@ func (c *counts) readTxn(call *rpc.Call, ranges int, err error) {
 
 // Counts has the counters since the start.
 type Counts struct {
-	// Requests has the requests by kind and outcome. A request that was applied and then
-	// refused counts as successful. Combinations with a count of 0 are left out.
+	// Requests has the requests by kind and outcome. A proposal that the state machine rejected
+	// counts as successful. Combinations with a count of 0 are left out.
 	Requests []RequestCounts
 	// RangesWell and RangesFailed have the durations of executed ranges.
 	RangesWell, RangesFailed histogram.Counts
@@ -138,7 +138,7 @@ type StreamFailures struct {
 	Count     uint64
 }
 
-// Counts returns the present values.
+// Counts returns the current values.
 func (s *Service) Counts() Counts {
 	c := s.counts
 	var n Counts

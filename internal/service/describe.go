@@ -12,8 +12,8 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// The log describes requests as upstream does: with their keys, but only the sizes of their
-// values. It leaves out passwords and tokens.
+// Log lines describe requests as upstream does: with their keys, but only the sizes of their
+// values. Passwords and tokens are left out.
 
 // mostDescribed limits the bytes of a description, because a request may have very many
 // operations.

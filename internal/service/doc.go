@@ -8,7 +8,8 @@
 // replica. The goroutine that applies it answers the call, and leaves large answers to a
 // worker.
 //
-// Inline methods have no goroutine of their own. Methods that may block have one: all that are
-// registered as Stream in Methods, including some unary ones. So does a physical compaction
-// while it waits until its space is free.
+// Inline methods normally have no goroutine of their own. Methods that may block have one: all that
+// are registered as Stream in Methods, including some unary ones. An inline call also gets one
+// while it sends a large reply in pieces, or while a physical compaction waits for its records to
+// be deleted.
 package service

@@ -35,7 +35,7 @@ func encodeReplicated(field protowire.Number, message []byte, id uint64, by auth
 	return request, request[begin:end:end]
 }
 
-// sizeField returns the size of a length-delimited field of n bytes.
+// sizeField returns the size of a length-delimited field of n bytes. The field number must be below 16.
 func sizeField(n int) int { return 1 + protowire.SizeBytes(n) }
 
 func sizeRecords(records [][]byte) int {

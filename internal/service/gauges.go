@@ -5,7 +5,7 @@ import (
 	"etcd.alt/internal/replica"
 )
 
-// Gauges has the present values for the metrics of a member.
+// Gauges has the current values for the metrics of a member.
 type Gauges struct {
 	MemberID       uint64
 	MemberIDs      []uint64 // of all members, including this one
@@ -14,8 +14,9 @@ type Gauges struct {
 	Raft           replica.Status
 	Applied        uint64 // index of the newest entry that can be read
 
-	// ProposalsPending counts proposals that are not applied yet. ProposalsFailed counts those
-	// since the start that were refused, dropped or timed out.
+	// ProposalsPending counts proposals that are not applied yet. ProposalsFailed counts the
+	// proposals since the start that timed out, were dropped, or failed because the member was
+	// overloaded or stopping.
 	ProposalsPending int64
 	ProposalsFailed  uint64
 
@@ -36,7 +37,7 @@ type Gauges struct {
 	DiskErr   error
 }
 
-// Gauges returns the present values. It reads the disk, so it is not for frequent calls.
+// Gauges returns the current values. It reads the disk, so it is not for frequent calls.
 func (s *Service) Gauges() Gauges {
 	view := s.c.Machine.View()
 	g := Gauges{

@@ -12,9 +12,9 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// health returns the status of the service "", which is the member. It is SERVING until the
-// member stops, even without a leader: the member still answers serializable reads, and a
-// restart by a probe would not help. /readyz has more checks.
+// health returns the status of the service "", which is the member. It is SERVING until Drain is
+// called, even without a leader: the member still answers serializable reads, and a restart by a
+// probe would not help. /readyz has more checks.
 func (s *Service) health() healthpb.HealthCheckResponse_ServingStatus {
 	select {
 	case <-s.drain:

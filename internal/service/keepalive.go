@@ -124,8 +124,8 @@ func (s *Service) leaseKeepAlive(ctx context.Context, stream *rpc.Stream) error 
 // mostAtOnce limits the renewals of a stream that are processed together.
 const mostAtOnce = lease.MostCheckpoints
 
-// serveKeepAlive renews leases, all waiting requests of the stream at once. For a lease that
-// does not exist it answers with a TTL of 0, and the stream goes on.
+// serveKeepAlive renews leases. It processes the requests that have already arrived together, up to
+// mostAtOnce. For a lease that does not exist it answers with a TTL of 0, and the stream goes on.
 func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream) error {
 	var all []lessor.Renewal
 	for {

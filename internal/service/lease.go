@@ -16,8 +16,8 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// leaseGrant serves Lease.LeaseGrant. If the client has chosen no ID, this member does: all
-// members must apply the same one.
+// leaseGrant serves Lease.LeaseGrant. If the request has no ID, this member chooses one before the
+// proposal, because all members must apply the same ID.
 func (s *Service) leaseGrant(c *rpc.Call) {
 	var r etcdserverpb.LeaseGrantRequest
 	if !decode(c, &r) {

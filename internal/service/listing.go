@@ -30,17 +30,18 @@ const (
 	pieceBytes = 16 << 10
 )
 
-// tooLarge returns gRPC's error for a message that is too long for the length field.
+// tooLarge returns gRPC's error for a reply of more than math.MaxInt32 bytes.
 func tooLarge(size int) error {
 	return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", size, math.MaxInt32)
 }
 
-// answerRange answers a range of any size. It builds a small one in memory. It sends a large one in
-// pieces from a pinned revision, as fast as the client reads, and never holds all of it in memory.
-// The limit on pins is high, and a client that reads nothing for a minute loses its pin, so slow
-// clients cannot exhaust them.
+// answerRange answers a range on a worker. It builds a reply of up to wholeReply bytes in memory.
+// It sends a larger one in pieces from a pinned revision, as fast as the client reads. A reply of
+// more than math.MaxInt32 bytes is refused. Pins are limited: if none is free, the call fails with
+// errs.TooManyRequests. A slow client loses its stream and its pin after stalledListing without
+// progress, or after longestListing in total.
 //
-// A range in pieces counts as answered when the first piece can be sent.
+// For metrics and the log of slow reads, a range that is sent in pieces ends when its stream starts.
 func (s *Service) answerRange(c *rpc.Call, r *etcdserverpb.RangeRequest) {
 	began, waits := c.Now(), false
 	records, size := 0, 0
@@ -139,7 +140,7 @@ func (p *pieces) Send(b []byte) error {
 	return err
 }
 
-// watchdog calls a function when a stream makes no progress, or takes too long.
+// watchdog calls a function when a stream has made no progress for stalledListing, or exceeds its total time limit.
 type watchdog struct {
 	mu    sync.Mutex
 	timer *time.Timer

@@ -177,7 +177,7 @@ func (k localKV) Watch(_ context.Context, key, end []byte, start int64) (recipe.
 	return w, nil
 }
 
-// localWatch is a watch of the member itself, and the hub's sink for it.
+// localWatch is an in-process watch, and the hub's sink for it.
 type localWatch struct {
 	s    *Service
 	hub  *watch.Stream
@@ -192,7 +192,7 @@ type localWatch struct {
 	}
 }
 
-// localBudget limits the bytes that wait in a watch of the member itself.
+// localBudget is the number of waiting bytes above which a localWatch refuses offers.
 const localBudget = 64 << 10
 
 // Next implements recipe.Watch.

@@ -69,8 +69,8 @@ func (s *Service) session(ctx context.Context, lease int64) (int64, error) {
 	return id, nil
 }
 
-// ticket describes the lock or candidacy of a call. Close waits for goroutines that outlive the
-// call.
+// ticket describes the lock or candidacy of a call. Service.Close waits for the ticket's
+// goroutines, which may outlive the call.
 func (s *Service) ticket(name []byte, lease int64, value []byte) recipe.Ticket {
 	return recipe.Ticket{Name: name, Lease: lease, Value: value, Go: s.waits.Go}
 }

@@ -10,8 +10,7 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// status serves Maintenance.Status. A worker does it, because the size of the data is read from
-// the disk.
+// status serves Maintenance.Status. It answers on a worker, because the size of the data is read from the disk.
 func (s *Service) status(c *rpc.Call) {
 	var r etcdserverpb.StatusRequest
 	if !decode(c, &r) {
@@ -81,7 +80,7 @@ func (s *Service) answerHash(c *rpc.Call, revision int64) {
 	}
 }
 
-// HashKV returns the hash of the keys up to a revision (0 for the present one), and the present
+// HashKV returns the hash of the keys up to a revision (0 for the current one), and the current
 // revision. It reads all keys. Errors: errs.Compacted, errs.FutureRev, errs.Stopped, or that of ctx.
 func (s *Service) HashKV(ctx context.Context, revision int64) (h mvcc.Hash, current int64, err error) {
 	err = s.inView(func(view *machine.View) (err error) {
@@ -140,8 +139,7 @@ const leastInUse = 4 << 10
 // inUse returns the size of all records that are not compacted, but at least leastInUse.
 func inUse(view *machine.View) int64 { return max(view.Keys.InUse, leastInUse) }
 
-// defragment serves Maintenance.Defragment. The answer comes when the files of the
-// store are rewritten.
+// defragment serves Maintenance.Defragment. It answers after the files of the store have been rewritten.
 func (s *Service) defragment(c *rpc.Call) {
 	var r etcdserverpb.DefragmentRequest
 	if !decoded(c, r.UnmarshalVT(c.Payload())) {

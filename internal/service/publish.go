@@ -13,8 +13,9 @@ import (
 	"etcd.alt/internal/auth"
 )
 
-// Announce publishes this member's name and client URLs through the log, unless the cluster
-// already has them. It retries until they are applied or ctx ends.
+// Announce publishes this member's name and client URLs through the log, unless the cluster already
+// has them or has removed this member. It retries lost proposals until one is applied, ctx ends or
+// the replica stops.
 func (s *Service) Announce(ctx context.Context, name string, clientURLs []string) error {
 	for {
 		members := s.c.Machine.View().Members

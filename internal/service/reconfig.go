@@ -10,8 +10,9 @@ import (
 // --strict-reconfig-check.
 const steadyFor = 5 * time.Second
 
-// mayAddVoter returns an error if one more voter would endanger the quorum. A promotion
-// adds a voter, too.
+// mayAddVoter returns an error if StrictReconfig is set and one more voter would endanger the
+// quorum. A cluster with a single, started voter may always add another. Promotions are checked in
+// the same way.
 func (s *Service) mayAddVoter() error {
 	voters, started := s.voters(0)
 	if !s.c.StrictReconfig || len(voters) == 1 && started == 1 {
@@ -28,7 +29,7 @@ func (s *Service) mayAddVoter() error {
 }
 
 // mayAddLearner treats the learner as a future voter. With StrictReconfig, it returns an error if the
-// connected voters would be no quorum of the larger cluster. A cluster with a single voter may
+// connected voters would not form a quorum of the larger cluster. A cluster with a single voter may
 // always add a learner.
 func (s *Service) mayAddLearner() error {
 	voters, _ := s.voters(0)

@@ -22,8 +22,8 @@ type authRequest interface {
 	UnmarshalVT([]byte) error
 }
 
-// The requests that are proposed as clients have sent them. Other requests are built by their
-// handlers.
+// The requests that are proposed as clients have sent them, except that leaseGrant fills in a
+// missing ID. Other requests are built by their handlers.
 var (
 	requestPut         = &replicated{4, machine.Put, nil}
 	requestDeleteRange = &replicated{5, machine.DeleteRange, nil}

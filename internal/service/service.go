@@ -97,10 +97,10 @@ type Service struct {
 	access   *access.Guard
 	lessor   *lessor.Lessor
 	workers  workers
-	raising  atomic.Bool // an alarm of this member was proposed
+	raising  atomic.Bool // the proposal of this member's NOSPACE alarm is pending
 
 	pending atomic.Int64  // proposals that are not applied yet
-	failed  atomic.Uint64 // proposals that were refused, dropped or timed out
+	failed  atomic.Uint64 // proposals that ended with an error for which isLost reports true
 	counts  *counts
 
 	promotions   promotions
@@ -143,8 +143,9 @@ func New(c Config) *Service {
 	return s
 }
 
-// Drain announces that the member is about to stop. Long-lived streams, such as watches, end,
-// and the health status is NOT_SERVING. Hashes fail; other calls are served until Close.
+// Drain announces that the member is about to stop. Long-lived streams, such as watches, end, and
+// the health status is NOT_SERVING. Hash and HashKV calls fail, and so do Snapshot calls that wait
+// for their turn. Other calls are served until Close.
 func (s *Service) Drain() { s.drained.Do(func() { close(s.drain) }) }
 
 // Close stops the workers, and answers waiting calls with errs.Stopped. The replica must have
@@ -386,8 +387,7 @@ func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, 
 	}
 }
 
-// noteProposal counts a finished proposal. A request that was applied and then refused counts
-// as successful.
+// noteProposal counts a finished proposal. A proposal that the state machine rejected counts as successful.
 func (s *Service) noteProposal(c *rpc.Call, kind machine.Kind, err error) {
 	lost := err != nil && isLost(err)
 	if lost {
@@ -448,8 +448,9 @@ func (s *Service) linearizable(c *rpc.Call, read func(), failed func(error)) {
 // check.
 const maxBarrierBytes = 16 << 20
 
-// afterBarrier calls do when this member has applied everything that was acknowledged before
-// the call. It skips do if the call has ended while it waited.
+// afterBarrier runs the callback do once this member has applied everything that was acknowledged
+// before the call. If that needs a barrier, the callback runs on a worker, and only if the call has
+// not ended meanwhile. A call that would exceed maxBarrierBytes fails with errs.TooManyRequests.
 func (s *Service) afterBarrier(c *rpc.Call, do func()) {
 	if s.c.Replica.CanReadLocally() {
 		do()

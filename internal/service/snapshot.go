@@ -26,7 +26,7 @@ const (
 	// maxSnapshots limits the snapshots that are sent at the same time; other calls wait. Each
 	// pins files that the store would otherwise delete.
 	maxSnapshots = 4
-	// longestSnapshot is the time limit of a call.
+	// longestSnapshot is the time limit for sending a snapshot.
 	longestSnapshot = 24 * time.Hour
 )
 

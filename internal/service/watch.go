@@ -137,9 +137,9 @@ func (w *watches) routineKeep(s *Service) {
 }
 
 // A delivery costs one write for each connection, regardless of the number of events. After an
-// expensive delivery, the hub therefore rests to gather more events. It rests restShare times
-// as long as the delivery took, but at most longestRest, which clients do not notice. Rests
-// below shortestRest are left out, because timers are not that exact.
+// expensive delivery, the hub therefore rests to gather more events. It rests restShare times as
+// long as the delivery took, but at most longestRest, which clients do not notice. Rests below
+// shortestRest are skipped, because timers are not that precise.
 const (
 	restShare    = 10
 	shortestRest = 500 * time.Microsecond
@@ -273,8 +273,9 @@ func (ws *watchStream) handle(ctx context.Context, r *etcdserverpb.WatchRequest)
 	return nil
 }
 
-// create creates a watcher, or refuses it. A refusal ends the watch for good. So if this member cannot check
-// the caller's permissions at present, create returns an error, and the client continues at another member.
+// create creates a watcher, or refuses it. Clients do not retry a refused watcher. So if the permission
+// check fails with Unavailable, create returns the error instead: the stream ends, and the client can resume
+// at another member.
 func (ws *watchStream) create(ctx context.Context, r *etcdserverpb.WatchCreateRequest) error {
 	var refused error
 	err := ws.s.access.RetryAfterBarrier(ctx, func() (err error) {

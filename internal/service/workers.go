@@ -89,7 +89,7 @@ func (w *workers) routineWork() {
 	}
 }
 
-// stop stops the workers after their present jobs, and fails the waiting ones.
+// stop stops the workers after their current jobs, and fails the waiting ones.
 func (w *workers) stop() {
 	w.mu.Lock()
 	w.mu.closed = true
