@@ -7,7 +7,8 @@
 // also keeps a reserve: a file that is deleted if very little space is left, so that
 // compactions and an orderly stop have room.
 //
-// Between two calls of Look the Watch counts the admitted bytes, so that no burst can fill the
-// disk. The package has no clock and no goroutine. The owner calls Look and KeepReserve regularly,
-// on one goroutine. Any goroutine may call Admit, AdmitFiles, Low and Trouble.
+// Between two calls of Look the Watch counts the admitted bytes, and refuses writes once they may
+// have used up the free space above Plan.Low. The package has no clock and no goroutine. The owner
+// calls Look and KeepReserve regularly, on one goroutine. Any goroutine may call Admit, AdmitFiles,
+// Low and Trouble.
 package space

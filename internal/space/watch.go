@@ -20,11 +20,11 @@ type Options struct {
 	Logger    *zap.Logger // may be nil
 }
 
-// amplification is how many times an admitted byte may be written: to the log, to a table, and once
-// more by a compaction.
+// amplification is how many times an admitted byte may be written: to the log, to a table, and again by a compaction.
 const amplification = 3
 
-// retryLooks is the pause after a failure to write the reserve, in calls of Look.
+// retryLooks is the pause after a failure to write or delete the reserve, in calls of Look. During
+// the pause the reserve is not written, and further failures are not logged.
 const retryLooks = 240
 
 // Watch reports whether there is disk space for writes. Its owner calls Look, KeepReserve and

@@ -53,7 +53,7 @@ func Clients(ctx context.Context, r Resolver, domain, name string, insecure bool
 	return all, nil
 }
 
-// lookup returns the URLs of one service. It returns an error if it returns no URL.
+// lookup returns the URLs of one service. It returns an error if it finds none.
 func lookup(ctx context.Context, r Resolver, scheme, service, domain, name string) ([]url.URL, error) {
 	if name != "" {
 		service += "-" + name

@@ -21,9 +21,10 @@ type defragmenter struct {
 	runs sync.WaitGroup
 }
 
-// Defragment rewrites the files of the store, which frees the space of deleted records. Then it
-// calls done on another goroutine. Reads and writes go on meanwhile. All calls made during a run
-// are served together by the next run. If the state is closed, done is called immediately.
+// Defragment starts rewriting the files of the store, which frees the space of deleted records. It
+// does not wait: done is called on another goroutine when the rewrite has ended. Reads and writes
+// go on meanwhile. All calls made during a run are served together by the next run. If the state is
+// closed, done is called immediately.
 func (s *State) Defragment(done func(error)) {
 	d := &s.defragmenter
 	d.mu.Lock()

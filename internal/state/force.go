@@ -13,9 +13,9 @@ import (
 // ForceNewCluster makes this member the only one of its cluster, for the case that a majority is
 // lost permanently. It keeps all entries of the log: the commit index on disk lags, so any of them
 // may have been acknowledged. It appends entries that make this member a voter and remove all
-// others, and marks the whole log as committed. It must be called once, before the raft node is
-// made. The other members must never be started with their data again. It returns the removed
-// members.
+// others, and marks the whole log as committed. If this member is already the only one, and a
+// voter, it changes nothing. It must be called once, before the raft node is made. The other
+// members must never be started with their data again. It returns the removed members.
 func (s *State) ForceNewCluster() (gone []member.Member, err error) {
 	r, self := s.Data.Recovered, s.Data.Identity.MemberID
 	commit, kept := r.Prev.Index+uint64(len(r.Entries)), r.Entries

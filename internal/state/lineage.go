@@ -15,8 +15,8 @@ import (
 // applied. The snapshot is not installed.
 var ErrForked = errors.New("the snapshot lacks what this member has committed: a member was restored from an old copy of its data")
 
-// comparedRecords is the number of records of each state that are compared. The newest records
-// differ first if two histories have diverged.
+// comparedRecords is the number of records of each state that are compared. They are taken from the
+// end of the history, where diverged histories differ.
 const comparedRecords = 16
 
 // past is the history of a state.
@@ -26,8 +26,9 @@ type past struct {
 	read  int // the number of records read so far
 }
 
-// descends returns ErrForked if no sequence of further changes could turn the keys of the state old
-// into those of the state next. Its cost does not depend on the number of keys.
+// descends returns ErrForked if it finds that the history of the state next does not continue that
+// of the state old. It checks at most comparedRecords records of each state, so its cost does not
+// depend on the number of keys, and it can miss a difference in other records.
 //
 // A revision always has the same content, so a record that both states have must be equal. A
 // record may be missing in a state only if a compaction has deleted it.

@@ -150,8 +150,8 @@ func (s *State) Discard(index uint64) {
 	}
 }
 
-// Receive reads a copy from another member to its end, and makes a store from it that can be
-// installed. An error changes nothing.
+// Receive reads another member's copy from r until EOF, and builds from it a store that can be
+// installed. If Receive fails, the state is unchanged.
 func (s *State) Receive(m *raftpb.SnapshotMetadata, r io.Reader) error {
 	return s.Data.Receive(m.GetIndex(), m.GetTerm(), r)
 }

@@ -24,8 +24,9 @@ type Batch struct {
 // NewBatch returns an empty batch.
 func (s *Store) NewBatch() *Batch { return &Batch{store: s, batch: s.db.NewBatch()} }
 
-// SetRecord writes a record, and its entry, from which the index is built at startup. value is an encoded KeyValue, which must not change
-// any more. Records are written in the order of their revisions, each revision once.
+// SetRecord writes a record and its entry. The index is built from the entries at startup. value is an encoded
+// KeyValue, which the caller must not modify afterwards. Records must be written in the order of their revisions, each
+// revision once.
 func (b *Batch) SetRecord(r Revision, tombstone bool, value, entry []byte) {
 	var key [recordKeyBytes + 1]byte
 	b.fail(b.batch.Set(appendEntryKey(key[:0], r, tombstone), entry, nil))
@@ -37,8 +38,8 @@ func (b *Batch) SetRecord(r Revision, tombstone bool, value, entry []byte) {
 	b.bytes += len(value)
 }
 
-// DeleteRecord deletes a record and its entry. tombstone must be as passed to SetRecord, and bytes the length of the value. Record may
-// still find the record until its space is given back.
+// DeleteRecord deletes a record and its entry. tombstone must be as passed to SetRecord, and bytes the length of the
+// value. Store.Record may still find the record until its space is reclaimed.
 func (b *Batch) DeleteRecord(r Revision, tombstone bool, bytes int) {
 	var key [recordKeyBytes + 1]byte
 	if b.store.inEngine.Load() {

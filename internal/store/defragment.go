@@ -12,10 +12,10 @@ import (
 // defragmentPart is about how many bytes of tables Defragment rewrites at a time.
 const defragmentPart = 64 << 20
 
-// Defragment rewrites the tables of the store, so that deleted records give their space back. It works in parts, so
-// that the engine can run its own compactions in between; without them, the engine would stall writes. The callback
-// room, if set, is called before each part with the extra bytes that the part may need until its old tables are
-// deleted. If room returns an error, the defragmentation ends.
+// Defragment rewrites the tables of the store, to free the space of deleted records. It works in parts, so that the
+// engine can run its own compactions in between; without them, the engine would stall writes. The callback room, if
+// set, is called before each part with the extra bytes that the part may need until its old tables are deleted. If
+// room returns an error, the defragmentation ends.
 func (s *Store) Defragment(ctx context.Context, room func(bytes int64) error) error {
 	return s.defragment(ctx, defragmentPart, room)
 }

@@ -26,8 +26,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checkManifest returns an error if the manifest is damaged before its last record. It records
-// whether the end is cut or damaged.
+// checkManifest returns an error if the manifest is damaged before its last record. If the end is
+// truncated or damaged, it sets s.torn.
 func (s *Store) checkManifest() error {
 	desc, err := pebble.Peek(s.opts.Dir, s.opts.FS)
 	if err != nil || !desc.Exists {
@@ -80,6 +80,6 @@ func manifestChunk(b []byte, at int) int {
 	return padding + n
 }
 
-// Torn returns the path of the manifest if its end was cut or damaged when the store was opened; otherwise "". After a crash that is
-// harmless, because the raft log has the changes of the last record.
+// Torn returns the path of the manifest if its end was cut or damaged when the store was opened; otherwise "". Such an
+// end is harmless after a crash, because the raft log has the changes of the last record.
 func (s *Store) Torn() string { return s.torn }

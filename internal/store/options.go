@@ -46,9 +46,8 @@ type Options struct {
 	// the channel is full.
 	OnFlush func()
 
-	// AroundCommit, if set, runs the Commit of each batch that is not empty, for example to
-	// measure it. It must call commit once and return its error. Several goroutines may call
-	// it.
+	// AroundCommit, if set, wraps the write of each non-empty batch to the engine, for example to
+	// measure it. It must call commit once and return its error. Several goroutines may call it.
 	AroundCommit func(commit func() error) error
 
 	// BeforeRetry, if set, is called when a compaction has read a damaged file. The engine retries without a pause until the store is closed,
@@ -142,7 +141,7 @@ func (s *Store) engineOptions() *pebble.Options {
 		}
 		return pebble.SpanPolicy{}, nil, nil
 	}
-	// Few keys are read many times, so compactions that only speed up reads gain nothing.
+	// Keys are rarely read repeatedly from the engine, so compactions that only speed up reads gain nothing.
 	o.Experimental.ReadSamplingMultiplier = -1
 	// Snappy halves the size of entries, and costs less CPU time than the writes that it saves. A stronger compression would take more of
 	// the cores that serve requests, at every flush.
@@ -201,8 +200,8 @@ func (s *Store) compactionEnded(info pebble.CompactionInfo) {
 	}
 }
 
-// fatal marks the store as dead, and blocks the goroutine of the engine that failed to write. If fatal returned, the
-// engine would exit the process, or repeat a failed flush a hundred thousand times a second.
+// fatal marks the store as dead and never returns, which blocks the engine's goroutine whose write has failed. If
+// fatal returned, the engine would exit the process, or repeat a failed flush a hundred thousand times a second.
 func (s *Store) fatal(err error) {
 	if !s.stuck.Swap(true) {
 		close(s.failed)

@@ -125,7 +125,7 @@ func (s *Store) drop(records []segment.Dropped) {
 	}
 }
 
-// Reclaim makes the store give back the space of deleted records, in the background. A compaction of the key history
+// Reclaim makes the store free the space of deleted records, in the background. A compaction of the key history
 // deletes records in many batches. Call Reclaim after the last batch, so that each segment is replaced once.
 func (s *Store) Reclaim() {
 	if s.tidying.due.Swap(false) {
@@ -167,7 +167,7 @@ func (s *Store) neededRecords(from, to int64, fn func(Revision) error) error {
 	return c.Close()
 }
 
-// tidy gives the space of deleted records back, and moves records of format 2 into segments.
+// tidy frees the space of deleted records, and moves records of format 2 into segments.
 func (s *Store) tidy() error {
 	rest := s.opts.Pace()
 	if err := s.adoptAll(context.Background(), rest); err != nil {

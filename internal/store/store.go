@@ -122,7 +122,9 @@ func Exists(fs vfs.FS, dir string) (bool, error) {
 	return desc.Exists, nil
 }
 
-// checkFormat refuses a later format. It writes the present format, durably, into a new store.
+// checkFormat refuses a format that this program cannot read. It durably writes the format version
+// into a new store. It upgrades the version of a format 2 store, unless ReadOnly or InEngine is
+// set.
 func (s *Store) checkFormat() error {
 	value, ok, err := s.Meta(metaFormat)
 	switch {
@@ -164,7 +166,8 @@ func (s *Store) setFormat(version uint32) error {
 	return s.Flush()
 }
 
-// committed counts the bytes of a commit. It starts a flush when the records that are only in memory have the size of a memtable.
+// committed counts the bytes of a commit. It starts a flush when the records that are only in memory reach the size of
+// a memtable.
 func (s *Store) committed(bytes int) error {
 	s.dirty.Store(true)
 	// The metrics cost about ten microseconds. Once for each sixteenth of a memtable is cheap, and accurate enough.
@@ -271,8 +274,8 @@ func (s *Store) Checkpoint(dir string) error {
 	})
 }
 
-// Compact rewrites the whole store so that deleted records give their space back. It is for the simulator and for tests
-// that disable automatic compactions.
+// Compact rewrites the whole store to free the space of deleted records. It is for the simulator and for tests that
+// disable automatic compactions.
 func (s *Store) Compact() error {
 	if err := s.enter(); err != nil {
 		return err
@@ -310,8 +313,9 @@ func (s *Store) Work() (w Work) {
 	return w
 }
 
-// Close flushes and closes the store. All cursors must be closed first. If the engine has failed to write, Close closes
-// nothing, because the engine may hold its locks for ever.
+// Close flushes and closes the store. All cursors must be closed first. If the store is dead, Close returns the reason,
+// and closes the files only if that reason is a damaged file. After a failed write, the engine may hold its locks
+// forever.
 func (s *Store) Close() error {
 	if err := s.alive(); err != nil {
 		if s.damaged.CompareAndSwap(true, false) {
