@@ -36,7 +36,7 @@ func (u *users) leave() {
 	}
 }
 
-// shut refuses new callers, and returns when all have left.
+// shut refuses new callers, and blocks until all active callers have left.
 func (u *users) shut() {
 	if u.n.Add(nobody) == nobody {
 		u.once.Do(func() { close(u.idle) })

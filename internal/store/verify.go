@@ -14,11 +14,12 @@ import (
 	"etcd.alt/internal/segment"
 )
 
-// tableSuffix ends the names of the engine's tables.
+// tableSuffix is the file name suffix of the engine's tables.
 const tableSuffix = ".sst"
 
 // Verify reads every table and segment in dir, and checks the checksums of all blocks. dir must not change meanwhile.
-// The error names the damaged file. rest, if set, is called before each read, and may sleep to leave time for requests.
+// The error names the damaged file. The callback rest, if set, is called before each read, and may sleep to leave
+// time for requests.
 func Verify(fs vfs.FS, dir string, rest func()) error {
 	names, err := fs.List(dir)
 	if err != nil {

@@ -23,10 +23,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// exportPath is the method of a collector that takes spans.
+// exportPath is the path of the collector's gRPC method that receives spans.
 const exportPath = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 
-// largestAnswer bounds the answer of a collector.
+// largestAnswer limits the bytes that are read from the body of a collector's response.
 const largestAnswer = 64 << 10
 
 // An exporter sends spans to a collector. It belongs to one goroutine.

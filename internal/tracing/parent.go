@@ -46,14 +46,14 @@ func parseState(s string) string {
 	return s
 }
 
-// newTrace returns the id of a trace, which is never zero.
+// newTrace returns a random, non-zero trace ID.
 func newTrace() (id [16]byte) {
 	binary.BigEndian.PutUint64(id[:], rand.Uint64())
 	binary.BigEndian.PutUint64(id[8:], rand.Uint64()|1)
 	return id
 }
 
-// newSpan returns the id of a span, which is never zero.
+// newSpan returns a random, non-zero span ID.
 func newSpan() (id [8]byte) {
 	binary.BigEndian.PutUint64(id[:], rand.Uint64()|1)
 	return id

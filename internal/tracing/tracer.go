@@ -201,7 +201,7 @@ func (b *batch) export(ctx context.Context) {
 	}
 }
 
-// exportAll sends the batch and all spans that wait, until an export fails.
+// exportAll sends the batch and all queued spans. It stops at the first failed export.
 func (b *batch) exportAll(ctx context.Context) {
 	for {
 		for len(b.tracer.spans) > 0 && !b.full() {

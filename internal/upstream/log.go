@@ -26,7 +26,7 @@ type Log struct {
 	// entry at that index, or 0 if the log has neither that entry nor a snapshot at it.
 	Entries []*raftpb.Entry
 	Term    uint64
-	// HardState is the newest one.
+	// HardState is the last HardState in the log.
 	HardState *raftpb.HardState
 	// Snapshot is the index of the newest snapshot at or below the commit index. The member's
 	// database includes all entries up to that index.
@@ -121,8 +121,8 @@ func (r *reader) file(fs vfs.FS, path string, last bool) error {
 	}
 }
 
-// frameBytes is the size of the length before each record. Its highest byte has the number of
-// padding bytes after the record.
+// frameBytes is the size of the length field before each record. If the field's top bit is set, the low three
+// bits of its highest byte are the number of padding bytes after the record.
 const frameBytes = 8
 
 // record reads the record at the offset at, and returns its size, or io.EOF after the last record. left is the number
@@ -160,7 +160,8 @@ func (r *reader) record(in io.Reader, at, left int64) (int64, error) {
 	return frameBytes + size, nil
 }
 
-// torn reports whether the record b is all zeros within any one disk sector. at is the offset of b in its file.
+// torn reports whether the record b, split at the boundaries of disk sectors, has a part that is all zeros. at is
+// the offset of b in its file.
 func torn(b []byte, at int64) bool {
 	const sector = 512
 	for n := int(sector - at%sector); len(b) > 0; n = sector {

@@ -8,8 +8,7 @@ import (
 	"etcd.alt/internal/member"
 )
 
-// Members returns the members of a cluster in the format of upstream's snapshots: the tree of
-// etcd 2.
+// Members returns the members of a cluster in the format of upstream's snapshots: an etcd v2 store tree, as JSON.
 func Members(v *member.View) ([]byte, error) {
 	t := tree{}
 	members := t.dir("/0/members")
@@ -76,7 +75,7 @@ func dir(path string, children map[string]*node) *node {
 	return &node{Path: path, ExpireTime: never, Children: children}
 }
 
-// tree makes the nodes of a tree of etcd 2, and counts them.
+// tree creates the nodes of an etcd v2 store tree, and gives each the next index.
 type tree struct{ index uint64 }
 
 func (t *tree) dir(path string) *node {

@@ -16,8 +16,7 @@ type column struct {
 	text          string
 }
 
-// show writes the columns as one row in the selected format. For JSON, it encodes message
-// instead.
+// show writes the columns as one row in the selected format. For JSON, it encodes the argument message instead.
 func (t *tool) show(columns []column, message any) error {
 	var row, header []string
 	for _, c := range columns {

@@ -15,18 +15,18 @@
 //     offset. Bytes that were not synced may be lost from the end backwards, never from the
 //     middle.
 //   - Every batch has the offset up to which the segment was durable when it was
-//     written. So Open can tell a torn tail, which it cuts, from damage, which it
-//     refuses: a later batch proves that an earlier one had been on disk.
+//     written. A later batch can thus prove that an earlier one had been on disk. This lets Open
+//     distinguish a torn tail, which it erases, from damage, which it refuses.
 //   - A segment is complete on disk before the next one exists under its name. An
 //     entry at index i discards all entries ≥ i.
 //   - A segment is deleted only when a remaining segment has a synced HardState with
 //     Commit ≥ the last index of the deleted one.
 //   - Commit is never above the last entry. Entries at or below Commit are never
 //     overwritten.
-//   - An error of a sync, or of the write of a batch, makes every later call fail. The contents
-//     of the disk are then unknown. A second sync that succeeds proves nothing, because the
-//     page cache may have dropped the data. For the same reason Open rewrites and syncs all
-//     bytes that are not known to be durable.
+//   - If a sync or the write of a batch fails, every later Append, Sync, Release and Reset fails too.
+//     The contents of the disk are then unknown. A second sync that succeeds proves nothing, because
+//     the page cache may have dropped the data. For the same reason Open rewrites and syncs all bytes
+//     that are not known to be durable. An error in Prepare does not make later calls fail.
 //
 // # Callers
 //

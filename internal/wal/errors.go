@@ -11,8 +11,8 @@ var ErrNotEmpty = errors.New("directory already holds a log")
 // ErrNoLog is returned (wrapped) by Open for a directory that holds no segment.
 var ErrNoLog = errors.New("directory holds no log")
 
-// ErrLittleSpace is returned by Prepare if the disk has no room for another segment besides
-// Options.KeepFree.
+// ErrLittleSpace is returned by Prepare if it needs a new file and the disk has no room: Options.LittleSpace
+// returns true, or another segment would leave less than Options.KeepFree bytes free.
 var ErrLittleSpace = errors.New("wal: too little space to prepare a segment")
 
 // ErrClosed is returned by Append, Sync, Release and Reset after Close.

@@ -17,8 +17,8 @@ const (
 	segmentHeaderSize = 128
 	batchHeaderSize   = 56
 
-	// align is the alignment of a batch. Recovery then has to look for later batches only at
-	// every eighth offset. It costs 4 bytes on average.
+	// align is the alignment of a batch, so that recovery has to look for later batches only at every eighth
+	// offset. The padding costs about 4 bytes per batch.
 	align = 8
 
 	// MaxBatchBytes bounds the payload of a batch. Raft's limits, MaxInflightBytes and
@@ -45,7 +45,8 @@ type segmentHeader struct {
 	salt                uint64    // keeps bytes chosen by a client from looking like a batch
 }
 
-// encode fills b (segmentHeaderSize bytes) and returns the checksum at its end, which seeds those of the batches.
+// encode fills b (segmentHeaderSize bytes) and returns the checksum at its end, which seeds the checksums of the
+// batch headers.
 func (h *segmentHeader) encode(b []byte) uint32 {
 	clear(b[:segmentHeaderSize])
 	le := binary.LittleEndian

@@ -33,9 +33,8 @@ type Options struct {
 	// only later entries; the skipped ones stay in the log.
 	SkipTo uint64
 
-	// Salt is mixed into the checksums of new segments. Without it, a client could put the
-	// image of a batch into a value, and recovery might take it for a batch. Use a random
-	// number; it need not be stored.
+	// Salt is mixed into the checksums of new segments. Without it, a client could store a value that looks like
+	// a batch, and recovery might mistake it for one. Use a random number; it need not be stored.
 	Salt uint64
 
 	// NoSync skips every sync (--unsafe-no-fsync): a power cut may then lose anything, or leave
@@ -195,16 +194,15 @@ func newLog(o Options) (*Log, error) {
 	return l, nil
 }
 
-// Append writes b as one batch with one write. It is durable after the next Sync. The log keeps
-// nothing of b.
+// Append writes b as one batch with one write. It is durable after the next Sync. Append does not retain b.
 //
 // If the active segment is full, Append first begins the next one, which syncs. An error from making that
 // segment, such as a full disk, leaves the log unchanged, and the caller may try again. An error of the write
 // itself, of a sync, or of renaming the new segment is final: every later call fails.
 //
-// Append refuses a batch that contradicts the log, and changes nothing then: a gap, an entry at
-// or below Commit, a Commit above the last entry, or a Term or Commit that decreases. Such a
-// batch is a bug of the caller.
+// Append refuses a batch that contradicts the log, and leaves the log unchanged. The contradictions are a gap, an
+// entry at or below Commit, a Commit above the last entry, or a Term or Commit that decreases. Such a batch is a
+// bug of the caller.
 func (l *Log) Append(b Batch) error {
 	if l.failed != nil {
 		return l.failed
@@ -447,9 +445,10 @@ func (l *Log) Reset(start Position) error {
 	return nil
 }
 
-// Close syncs the log and seals it with an empty batch, which records everything before it as durable. So
-// damage to the log of a stopped member can be told from a torn tail. Close does not wait for a running
-// Prepare. Prepare removes its file when it ends; failing that, the next Open does.
+// Close syncs the log. If the active segment has batches, Close seals it with an empty batch, which records
+// everything before it as durable. Damage to the log of a stopped member can thus be distinguished from a torn
+// tail. Close does not wait for a running Prepare. Prepare removes its file when it ends; failing that, the next
+// Open does.
 func (l *Log) Close() error {
 	if errors.Is(l.failed, ErrClosed) {
 		return nil
@@ -481,7 +480,7 @@ func (l *Log) release() {
 	_ = l.dir.Close()
 }
 
-// fail makes err the result of every later call.
+// fail makes err the result of every later Append, Sync, Release and Reset.
 func (l *Log) fail(err error) error {
 	l.failed = err
 	return err

@@ -236,7 +236,7 @@ func (r *recovery) segment(s *scan, first, last bool) error {
 	l.segments[slices.IndexFunc(l.segments, func(g segment) bool { return g.id == s.header.id })].size = l.end
 	if !last {
 		s.window.drop()
-		return nil // the header of the next segment has the end of this one
+		return nil // the next segment's header records where this one ends
 	}
 	dirty, err := s.tail(l.end)
 	if err != nil {
@@ -345,9 +345,9 @@ func (r *recovery) entry(e *entryRecord) error {
 }
 
 // tail examines the bytes after the last complete batch, which ends at x. It returns how many
-// bytes from x on must be erased. It returns an error if durable data is missing: if the header
-// of a later batch records that the segment was durable beyond x. Such a header has its own
-// checksum, so it is valid whatever happened to earlier batches and to its payload.
+// bytes from x on must be erased. If the header of a later batch records that the segment was durable beyond x,
+// durable data is missing, and tail returns an error. Such a header has its own checksum, so it is valid whatever
+// happened to earlier batches and to its payload.
 func (s *scan) tail(x int64) (dirty int64, err error) {
 	for at := x; at < s.window.size; {
 		b, err := s.window.bytes(at, min(windowBytes, s.window.size-at))

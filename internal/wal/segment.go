@@ -146,7 +146,8 @@ func listSegments(fs vfs.FS, dir string) (ids []uint64, temporary []string, err 
 	return ids, temporary, nil
 }
 
-// removeTemporary removes files that a Prepare has left.
+// removeTemporary removes all temporary files: unused spare files, and released segments that were kept for
+// reuse.
 func (l *Log) removeTemporary() error {
 	_, names, err := listSegments(l.opts.FS, l.opts.Dir)
 	if err != nil {

@@ -145,8 +145,8 @@ func (p *spare) done(s *spareFile, ok bool) bool {
 	return true
 }
 
-// take returns the prepared file, or a new empty one. Filling 64 MiB here would block the log
-// for longer than extending the file later.
+// take returns the prepared file, or a new empty one. It does not fill a new file: writing SegmentBytes zeros at
+// once would block the log for longer than extending the file in steps does.
 func (p *spare) take(o Options) (*spareFile, error) {
 	p.mu.Lock()
 	p.mu.wanted = false
