@@ -53,8 +53,8 @@ func (h *Hub) Next() bool {
 	return s != nil
 }
 
-// CatchUp sends a slice of the history to the lagging watchers of s. Afterwards s is in the
-// backlog again, or waits for room in its sink, or all its watchers are live.
+// CatchUp sends a slice of the history to the lagging watchers of s. Afterwards s is in the backlog again, waits
+// for room in its sink, has no lagging watchers left, or has ended.
 func (h *Hub) CatchUp(s *Stream) {
 	if !s.sink.Writable(s.ready) {
 		return
@@ -134,7 +134,7 @@ func (s *Stream) plan() (f *finding, more bool) {
 		kept = append(kept, w)
 	}
 	clear(served[len(kept):])
-	if s.lagging = kept; len(rest) > 0 { // the others come first next time
+	if s.lagging = kept; len(rest) > 0 { // the watchers in rest are served first next time
 		kept = append([]*watcher(nil), kept...)
 		clear(served)
 		s.lagging = append(rest, kept...)
@@ -164,7 +164,7 @@ func (s *Stream) findingLocked(view *mvcc.View, served []*watcher, all bool) *fi
 		s.found = &finding{}
 	}
 	f := s.found
-	// Cancelled watchers must leave the list, or their events would count.
+	// Cancelled watchers must leave the list, or their events would count against the limits of the slice.
 	if !all || f.index == nil || f.joined != s.joined || len(f.list) != len(served) {
 		f.list, f.index, f.joined = append([]*watcher(nil), served...), nil, 0
 		if all {
@@ -192,12 +192,12 @@ func (f *finding) end(h *Hub) {
 	f.batch, f.last, f.view = nil, nil, nil
 }
 
-// errTooMuch means that a slice has more events for all watchers than may be held in memory at
-// once.
+// errTooMuch means that a slice has more (event, watcher) pairs than Hub.matches allows. The next slice serves
+// half as many watchers.
 var errTooMuch = errors.New("watch: too many events for too many watchers")
 
 // read reads a slice and returns the revision after it. With several watchers, it returns
-// errTooMuch if the number of matches exceeds the limit most. It does not lock the hub: CatchUp
+// errTooMuch if the number of (event, watcher) pairs exceeds the argument most. It does not lock the hub: CatchUp
 // owns lagging watchers, except for their cancellation, which read ignores.
 func (f *finding) read(most int) (next int64, err error) {
 	b := f.batch
@@ -302,8 +302,8 @@ func (s *Stream) tell(f *finding, next int64) {
 	}
 }
 
-// withinReach returns the watchers of the batch. It cancels those that would need a response
-// larger than a message can be.
+// withinReach cancels the watchers of the batch that do not allow fragments and whose events exceed Hub.largest
+// bytes. It returns the other watchers of the batch.
 func (s *Stream) withinReach(b *batch) []*watcher {
 	if len(b.arena) <= s.h.largest {
 		return b.watchers

@@ -12,8 +12,9 @@
 // Live: Take appends the changes of a batch to the inbox, on the goroutine that applies
 // entries. Step runs on another goroutine. It finds the watchers of each change, encodes each
 // event once, and offers each stream the responses of its watchers. It never waits for a
-// client. If a stream has no room, all its watchers lag from the first revision that they did
-// not get. All watchers lag if the inbox overflows, or if a snapshot replaces the state.
+// client. If a stream has no room, or a response exceeds liveBytes, all watchers of the stream lag from the first
+// revision that they did not get. All watchers of the hub lag if the inbox overflows, a snapshot replaces the
+// state, a batch exceeds maxMatches, or a previous record cannot be read.
 //
 // Lagging: CatchUp reads the history from the store, beginning at the lowest cursor of the
 // stream's lagging watchers. It reads one slice at a time and offers the events. If the sink is
@@ -30,7 +31,7 @@
 //     "canceled".
 //   - A progress response with revision R is sent after all events up to R, for all
 //     watchers that it covers.
-//   - If its client does not read, a stream costs no more than the buffer of its sink.
+//   - If its client does not read, a stream holds no events besides those in the buffer of its sink.
 //
 // A Hub has no clock and no goroutine. A member starts the goroutines with Run, and calls Tick
 // from a timer of its own. The simulator calls Step, CatchUp and Tick itself.

@@ -15,8 +15,8 @@ type Options struct {
 	// View returns the published view of the keys. The changes of a batch are published before
 	// Take is called.
 	View func() *mvcc.View
-	// InboxBytes limits the changes that wait for Step. Above it all watchers read from the
-	// store. The default is 64 MiB.
+	// InboxBytes limits the bytes of the changes that wait for Step. If it is exceeded, these changes are
+	// dropped, and all watchers read them from the store. The default is 64 MiB.
 	InboxBytes int
 	// Watchers and WatcherBytes limit the number of all watchers and their memory. The defaults
 	// are 1,000,000 and 1 GiB.
@@ -304,15 +304,15 @@ func (h *Hub) completeLocked() bool {
 }
 
 const (
-	// largestResponse is the most that clients accept, because they read the length of a
-	// message as a signed number.
+	// largestResponse limits the bytes of the events in one response. Clients accept messages of at most
+	// math.MaxInt32 bytes; the difference leaves room for the other fields.
 	largestResponse = math.MaxInt32 - 1<<16
 	// chunkBytes is the size of one HTTP/2 frame.
 	chunkBytes = 16 << 10
 	// liveBytes is the largest response that is encoded under the lock.
 	liveBytes = 256 << 10
-	// flushBytes is how much is offered before the streams are flushed. Streams may share a
-	// connection, which would have to queue copies of more than that.
+	// flushBytes is how many bytes are offered before the streams are flushed. Streams may share a connection. If
+	// more were offered between flushes, that connection would have to queue copies of the responses.
 	flushBytes = 48 << 10
 )
 

@@ -16,8 +16,8 @@ type Runner struct {
 // mostCatchingUp limits the streams that read from the store at the same time.
 const mostCatchingUp = 4
 
-// Pace calls step once. It may then wait, so that the next step delivers more changes at once,
-// but not after stop is closed.
+// Pace calls step once. It may then wait, so that the next step delivers more changes at once. It must not wait
+// after stop is closed.
 type Pace func(step func(), stop <-chan struct{})
 
 // Run starts the goroutines. The caller closes the Runner after the last call of Take.

@@ -18,8 +18,8 @@ type Sink interface {
 	Header() Header
 	// Offer accepts n messages, or returns false if the buffer is too full.
 	Offer(messages []byte, n int) bool
-	// Push accepts a message even if the buffer is full. It is used for answers to requests of
-	// the client, which the caller limits, and for cancellations of watchers.
+	// Push accepts a message even if the buffer is full. It is used for cancellations of watchers, and for
+	// answers to the client's requests. The user of the Stream must limit these requests.
 	Push(message []byte)
 	// Writable reports whether there is room for many messages. If not, the sink calls ready
 	// later, when there is. It must not call ready from within Writable.
@@ -96,7 +96,7 @@ const (
 	reasonEmpty     = "mvcc: watcher range is empty"
 )
 
-// refusedID is the watcher ID in responses that concern no watcher.
+// refusedID is the watcher ID in refusals, and in progress responses for the whole stream.
 const refusedID = -1
 
 // ErrRefused is returned if a watcher was refused. The client has got the reason.
@@ -291,8 +291,8 @@ func (s *Stream) forgetLocked(w *watcher) {
 // half of the list. CatchUp removes them, too, but a long time may pass before it runs.
 const fewLeft = 64
 
-// leaveLaggingLocked is called for a lagging watcher that was cancelled. CatchUp may be reading
-// the list, so a new list replaces it.
+// leaveLaggingLocked counts a lagging watcher that was cancelled. If s.lagging has too many of them (see
+// fewLeft), it is replaced by a list without them.
 func (s *Stream) leaveLaggingLocked() {
 	if s.left++; s.left > max(fewLeft, len(s.lagging)/2) {
 		var kept []*watcher
@@ -339,7 +339,8 @@ func (s *Stream) scheduleLocked() {
 	}
 }
 
-// answerLocked sends the requested progress response if all watchers have reached the revision.
+// answerLocked sends the requested progress response if all watchers have reached the revision at which it was
+// requested. It reports whether it sent the response.
 func (s *Stream) answerLocked() bool {
 	h := s.h
 	at := h.mu.position

@@ -81,7 +81,7 @@ func (w *watcher) keys() (key, end []byte) {
 // empty reports whether the range of the watcher contains no key.
 func (w *watcher) empty() bool { return w.ranged && !w.span.open && w.span.lo >= w.span.hi }
 
-// wants reports whether the watcher gets a change of one of its keys.
+// wants reports whether c passes the watcher's filters and is at or after w.next. It does not check the key.
 func (w *watcher) wants(c *mvcc.Change) bool {
 	if c.Tombstone {
 		return !w.noDelete && c.Revision.Main >= w.next

@@ -29,8 +29,9 @@ const (
 	// bodySlack is the factor by which a request may be larger in JSON than as a message. Base64
 	// adds a third; names and white space need the rest.
 	bodySlack = 2
-	// maxReply limits a reply, which is in memory as a message and as JSON. allReplies limits
-	// the replies in memory at the same time; the others wait.
+	// maxReply limits the size of a reply as a message; its JSON form takes additional memory. allReplies limits
+	// the total size of the replies above smallReply that are in memory at once. A reply that would exceed it
+	// waits.
 	maxReply   = 256 << 20
 	allReplies = 2 * maxReply
 )
@@ -139,8 +140,8 @@ func (s *source) Read(p []byte) (int, error) {
 // connection that is closed with unread bytes is reset, and the client may lose the reply.
 const bodyLinger = 250 * time.Millisecond
 
-// serveBidi passes the body to the call while it sends the replies. The end of the body ends
-// only the client's half.
+// serveBidi passes the body to the call while it sends the replies. The end of the body closes only the sending
+// side of the call.
 //
 // The reply may end before the body. HTTP/1.1 must then close the connection, because the rest of
 // the body would be taken for the next request; the header of the reply announces that. If the body
@@ -186,8 +187,8 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 	http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyLinger))
 }
 
-// stream sends a line for each reply, and one for a final error. It calls begin before it writes
-// the header. If the call fails and bad returns an error, that error is sent instead.
+// stream sends a line for each reply, and one for a final error. It calls the callback begin before it writes the
+// header. If the call fails and the callback bad returns an error, that error is sent instead of the call's.
 func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin func(), bad func() error) {
 	begun := false
 	for {
@@ -424,9 +425,9 @@ const viaGateway = "grpcgateway-accept"
 
 const metadataPrefix = "Grpc-Metadata-"
 
-// metadata converts the headers of a request to the metadata of the call. The headers listed in
-// passed get the prefix grpcgateway-, Authorization is also passed unchanged, and Grpc-Metadata-X
-// becomes x. The value of a name that ends in -bin must be base64.
+// metadata converts the headers of a request to the metadata of the call. The headers listed in the variable
+// passed get the prefix grpcgateway-, Authorization is also passed unchanged, and Grpc-Metadata-X becomes x. The
+// value of a name that ends in -bin must be base64.
 func metadata(r *http.Request) ([]rpc.Field, error) {
 	var fields []rpc.Field
 	add := func(name, value string) {

@@ -28,8 +28,8 @@ func wantsSocket(r *http.Request) bool {
 // serveSocket serves a path over a WebSocket: the client's frames are the body of the request,
 // and each line of the reply is a frame.
 //
-// Pages of the allowed origins may open a WebSocket. Browsers send cookies for any page, so with a
-// cookie the origin must be the member's own or listed by name.
+// Pages of the allowed origins may open a WebSocket. Browsers send cookies from any page, so if the token comes
+// from a cookie, the origin must be the member's own or listed by name.
 func (g *gateway) serveSocket(w http.ResponseWriter, r *http.Request) {
 	// crossOrigin has checked the origin.
 	options := &websocket.AcceptOptions{CompressionMode: websocket.CompressionDisabled, InsecureSkipVerify: true}

@@ -35,7 +35,7 @@ type Member interface {
 type Counts interface {
 	// Health is called for each answer of /health.
 	Health(well bool)
-	// Check is called for each check of an endpoint, "livez" or "readyz".
+	// Check is called with the result of each check that an endpoint ("livez" or "readyz") has run.
 	Check(endpoint, name string, well bool)
 }
 
@@ -59,7 +59,8 @@ type Options struct {
 	// Origins has the origins of pages that may send requests to client ports, in addition to
 	// the member's own; "*" means any.
 	Origins []string
-	// Hosts has the host names for requests without TLS to client ports; "*" means any.
+	// Hosts has the host names that are allowed in requests to client ports without TLS. "*" or an empty list
+	// allows any.
 	Hosts []string
 	// MaxRequest limits a request, by its size as a message.
 	MaxRequest int
