@@ -25,7 +25,8 @@ func (m *Member) untilStop() (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-// routineTick calls the replica's Tick, and stops the member if the replica ends.
+// routineTick calls the replica's Tick once per heartbeat interval. If the replica ends with an error,
+// routineTick reports it through Failed.
 func (m *Member) routineTick() {
 	t := time.NewTicker(m.config.HeartbeatInterval)
 	defer t.Stop()

@@ -12,11 +12,13 @@ import (
 // with a million keys would hold as much garbage as live data. Less growth is therefore allowed as long as
 // collections are rare.
 const (
-	// smallestGarbage is always allowed, even with a small live heap.
+	// smallestGarbage is the growth in bytes that is allowed even if leastPercent allows less. mostPercent still
+	// applies, so a live heap below this size may only double.
 	smallestGarbage = 64 << 20
 	mostPercent     = 100
 	leastPercent    = 35
-	// loadingPercent applies while the index is read, because almost nothing of it becomes garbage.
+	// loadingPercent applies until the member has started. Startup reads the index, almost none of which becomes
+	// garbage.
 	loadingPercent = 400
 
 	collectorInterval = 2 * time.Second
@@ -80,8 +82,9 @@ func readHeap() heapUse {
 	return heapUse{s[0].Value.Uint64(), s[1].Value.Uint64(), s[2].Value.Float64()}
 }
 
-// adapt sets GOGC from h and from share, the fraction of a processor that collections took in the last interval. It
-// releases memory to the system after a busy time.
+// adapt sets GOGC from h and from share, the fraction of a processor that collections took in the last interval.
+// After a busy period, it releases memory to the system once collectorCalm intervals have passed without a
+// collection.
 func (c *collector) adapt(h heapUse, share float64) {
 	if percent := percentFor(h.live, c.percent, share); percent > c.percent || c.percent == loadingPercent || h.room(percent) {
 		c.set(percent)

@@ -72,8 +72,8 @@ func strayArgument(a string) problem {
 	return problem{text: fmt.Sprintf("%q is not a valid flag", a)}
 }
 
-// An argument is the flag.Value of a row. Its Set returns no error, so that package
-// flag reads all arguments.
+// An argument is the flag.Value of a row. Its Set method records errors instead of returning them, so that
+// package flag reads all arguments.
 type argument struct {
 	line *commandLine
 	row  int

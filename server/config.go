@@ -143,8 +143,8 @@ func (c *Config) streams() uint32 {
 	return c.MaxConcurrentStreams
 }
 
-// Default returns the configuration without any settings. A field that is not here has its zero
-// value as default. Upstream's flags without effect have their defaults in foreign.go.
+// Default returns the configuration that applies if no setting is given. Fields that it does not set default to
+// their zero values. Upstream's flags without effect have their defaults in foreign.go.
 func Default() *Config {
 	return &Config{
 		ArchiveRetention:         7 * 24 * time.Hour,

@@ -25,8 +25,8 @@ const (
 	accepted treatment = iota
 	// ineffective: every value is accepted, with a warning.
 	ineffective
-	// missing: only the default is accepted, since another value promises a feature that this
-	// version does not have.
+	// missing: only the default is accepted, since any other value asks for a feature that this version does not
+	// have.
 	missing
 	// obsolete: upstream ignores the flag, too. It is not in the help text.
 	obsolete

@@ -42,7 +42,7 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 			return 0, nil
 		}
 		lists = append(lists, s)
-		return newTimeout, nil // a member that lags may not know that this one has started
+		return newTimeout, nil // wait for the others: a lagging member may not know that this one has started
 	})
 	switch {
 	case err != nil:
@@ -63,7 +63,7 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 	return datadir.Beginning{}, fmt.Errorf("no member of --initial-cluster has answered with the members of the cluster: %w", errors.Join(why...))
 }
 
-// newTimeout bounds the time in which another member may object to the start of this one. Requests to
+// newTimeout bounds the wait for other members to report that this member has started before. Requests to
 // unreachable members and to members without data fail early, without this delay.
 const newTimeout = 10 * time.Second
 
@@ -144,8 +144,8 @@ func (m *Member) checkNotStarted(members []peer.Member, self func(peer.Member) b
 	return nil
 }
 
-// joining compares --initial-cluster with the members of the cluster, and returns the member ID and the cluster
-// ID.
+// joining compares --initial-cluster with the members of the cluster, and returns this member's ID and the
+// cluster ID.
 func (m *Member) joining(ctx context.Context, urls *peerurl.Comparer, named []member.Member, self member.Member, members []peer.Member, cluster uint64) (datadir.Beginning, error) {
 	if cluster == 0 {
 		return datadir.Beginning{}, errors.New("the members of --initial-cluster have answered without a cluster ID")

@@ -64,7 +64,7 @@ type listeners struct {
 	protocols               map[net.Listener]rpc.Protocols // of clients and console
 
 	shares  descriptors.Shares // how many connections each kind may have open
-	refused listen.Refused     // logs connections of clients that are refused
+	refused listen.Refused     // logs refused connections on all but the peer ports
 }
 
 // bind opens the listeners of c.

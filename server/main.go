@@ -140,8 +140,8 @@ func logStart(c *Config, logger *zap.Logger) {
 	}
 }
 
-// failedCloseTimeout limits the close of a member that has failed. Its storage engine
-// may keep its locks forever. No data is lost, because the raft log has all writes.
+// failedCloseTimeout limits the close of a member that has failed. The failed storage engine may hold its locks
+// forever. Giving up loses no data, because the raft log has all writes.
 const failedCloseTimeout = 2 * drainTimeout
 
 // closeWithin closes a member, and returns an error if that takes longer than limit. Close

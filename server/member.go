@@ -102,7 +102,7 @@ func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger
 		}
 		ended := m.Close()
 		if errors.Is(err, errs.Stopped) {
-			// Return the reason why the replica has ended by itself. Close returns it, unless the
+			// The replica has ended on its own: return the cause. Close has returned that cause, unless the
 			// member was removed.
 			if m.replica != nil && errors.Is(m.ended(), errRemoved) {
 				ended = errRemoved

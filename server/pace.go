@@ -3,8 +3,8 @@ package server
 import "time"
 
 // Paced background work runs for workSpan and then sleeps for restSpan, so it takes a third of one
-// processor. It may delay each step of a request by workSpan. A shorter sleep would last just as
-// long, because the runtime's network poller waits in whole milliseconds.
+// processor. It may delay each step of a request by workSpan. A shorter restSpan would not shorten the sleep,
+// because the runtime's network poller waits in whole milliseconds.
 const (
 	workSpan = 500 * time.Microsecond
 	restSpan = time.Millisecond

@@ -86,8 +86,8 @@ func newIntake(c *Config) *intake {
 	return in
 }
 
-// take sets row i of the table. An empty value selects the default, unless it has a meaning of its
-// own for the setting. take reports whether the value could be parsed.
+// take sets row i of the table. An empty value selects the default if the setting is foreign or does not accept
+// an empty value. take reports whether the value could be parsed.
 func (in *intake) take(i int, o origin, value string) bool {
 	s := &in.table[i]
 	set := s.value.Set

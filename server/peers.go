@@ -67,9 +67,9 @@ func newPeers(m *Member) (*peers, error) {
 }
 
 // dialFrom returns the address from which a member with --feature-gates SetMemberLocalAddr=true
-// dials the others: the first IP address in --initial-advertise-peer-urls. A loopback address
-// counts only if all URLs have one, since no other host can be dialed from it. If the result is the
-// zero Addr, the system chooses the address.
+// dials the others: the first IP address in --initial-advertise-peer-urls. A loopback address is used only if all
+// URLs have loopback addresses, since no other host can be dialed from it. If the result is the zero Addr, the
+// system chooses the address.
 func (c *Config) dialFrom() netip.Addr {
 	var loopback netip.Addr
 	if !c.SetMemberLocalAddr {
@@ -216,7 +216,8 @@ func (p *peers) reconfigured() {
 	}
 }
 
-// routineFollow connects with the members as they come and go, and logs changes.
+// routineFollow keeps the connections in line with the membership, and logs changes of the membership and of the
+// leader.
 func (p *peers) routineFollow() {
 	look := time.NewTicker(leaderLook)
 	defer look.Stop()

@@ -123,7 +123,8 @@ func (m *Member) receiveState(ctx context.Context, client *peer.Client, url stri
 	return at, errors.Join(m.state.Receive(at, content), content.Close())
 }
 
-// confirmRepair compares the new state with the other members, and disarms the alarm.
+// confirmRepair compares the hash of a repaired state with those of the other members. It fails if this member is
+// again suspected of corruption. Otherwise it disarms the alarm, but only if another member has the same hash.
 func (m *Member) confirmRepair(ctx context.Context) error {
 	if !m.repaired {
 		return nil
@@ -148,8 +149,8 @@ func (m *Member) confirmRepair(ctx context.Context) error {
 	return nil
 }
 
-// serveState returns a copy of the state for a member that has the alarm CORRUPT. It fails while
-// another copy is being sent.
+// serveState returns a copy of the state for a member that has the alarm CORRUPT. It fails if this member has
+// that alarm too, or if another copy is being sent.
 func (p *peers) serveState(_ context.Context, from uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error) {
 	corrupt := func(id uint64) bool {
 		return slices.Contains(p.m.state.View().Members.Alarms, member.Alarm{MemberID: id, Type: etcdserverpb.AlarmType_CORRUPT})

@@ -50,7 +50,7 @@ func (v *validator) checkLogging() {
 	}
 }
 
-// openRotated opens a log file that is rotated. All files are readable by their owner
+// openRotated opens a log file that is rotated. If the file does not exist, it is created readable by its owner
 // only. The library runs one goroutine, which ends with the process.
 func (c *Config) openRotated(path string) (zapcore.WriteSyncer, error) {
 	var r rotation

@@ -18,7 +18,7 @@ type setting struct {
 	name    string // of the flag; empty: only configuration files have the setting
 	fileKey string // the path in a configuration file, "section.key"; empty: name
 	help    string
-	// value parses and prints the setting. Its text in a new table is the default.
+	// value parses and prints the setting. In a table bound to Default(), its String method returns the default.
 	value flag.Value
 	check check
 	// foreign is set for a setting of upstream's that has no effect here.

@@ -30,7 +30,8 @@ type slowLines struct {
 	longest    time.Duration
 }
 
-// note writes a line with the fields that describe returns, or counts it as suppressed.
+// note logs a slow request, with the fields returned by the callback describe. Within slowPause of the previous
+// line, it only counts the request as suppressed.
 func (s *slowLines) note(took time.Duration, describe func() []zap.Field) {
 	s.mu.Lock()
 	now := s.now()

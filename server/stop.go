@@ -32,8 +32,8 @@ func (m *Member) ended() error {
 	return err
 }
 
-// Close waits for running requests and stops the member, in the reverse order of Start. It returns
-// all errors. Acknowledged writes are on disk in any case. Further calls return the same result.
+// Close waits up to drainTimeout for running requests, and stops the member, in the reverse order of Start. It
+// returns all errors. Acknowledged writes are on disk in any case. Further calls return the same result.
 func (m *Member) Close() error {
 	m.closing.Do(func() { m.closed = m.close() })
 	return m.closed

@@ -17,8 +17,8 @@ const maxElectionTimeout = 50 * time.Second
 // by Start, and only if the member has no data.
 func (c *Config) Validate() error { return c.problems(nil).err() }
 
-// problems returns what is wrong with c. Settings that have a problem in known are not
-// reported again.
+// problems returns the problems of c. Settings that already have a problem in the list known are not reported
+// again.
 func (c *Config) problems(known problems) problems {
 	v := validator{Config: c, table: settings(c), known: known}
 	for _, s := range v.table {
@@ -48,8 +48,8 @@ type validator struct {
 	known, found problems
 }
 
-// refuse adds a problem that cites the first of the settings. Nothing is added if one of the
-// settings has a problem already, because the new one may be a mere consequence.
+// refuse adds a problem that cites the setting ids[0]. Nothing is added if any setting in ids has a problem
+// already, because the new one may be a mere consequence.
 func (v *validator) refuse(text string, ids ...string) {
 	if !v.known.concern(ids...) && !v.found.concern(ids...) {
 		v.found = append(v.found, problem{about: ids, text: v.cite(ids[0]) + ": " + text})

@@ -66,7 +66,7 @@ func (v *list) Set(s string) error {
 		return nil
 	}
 	for part := range strings.SplitSeq(s, ",") {
-		*v = append(*v, strings.TrimSpace(part)) // an empty part is refused by the checks
+		*v = append(*v, strings.TrimSpace(part)) // empty parts are kept, so that a check can refuse them
 	}
 	return nil
 }

@@ -1,6 +1,6 @@
 // Command notices writes two files next to the built programs: the licences of the modules linked
 // into them (THIRD_PARTY_NOTICES.txt) and a list of these modules in the CycloneDX format
-// (sbom.json). Both depend on the programs alone.
+// (sbom.json). Both are reproducible: they contain nothing about the time or the place of the build.
 package main
 
 import (
@@ -97,7 +97,7 @@ func linked(folder string, programs []string) (main *debug.BuildInfo, modules []
 
 var licenceFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)`)
 
-// licences writes the licence files of a module, which lies in the module cache.
+// licences writes the licence files of a module. The module must be in the module cache.
 func licences(to io.Writer, m debug.Module) error {
 	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", m.Path).Output()
 	if err != nil {

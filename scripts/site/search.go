@@ -14,7 +14,7 @@ type section struct {
 	Text    string `json:"text"`
 }
 
-// sections returns the text of all pages.
+// sections returns the search index: the text of all pages, split at the headings below level 1.
 func (s *site) sections() []section {
 	var all []section
 	for _, p := range s.sorted() {

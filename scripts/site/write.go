@@ -39,7 +39,7 @@ func (s *site) sorted() []*page {
 	return all
 }
 
-// address returns where a file of the repository is on the site. The pages in docs/ are at its top.
+// address returns the path on the site for a file of the repository. The pages in docs/ are at the site's root.
 func (s *site) address(file string) string {
 	name, inDocs := strings.CutPrefix(file, "docs/")
 	switch {
@@ -166,8 +166,8 @@ func parts(p *page) []entry {
 	return all
 }
 
-// navigation returns the groups of the index: its headings, with the pages that are linked below them. A page is in its
-// first group only; those without one come last.
+// navigation returns the groups of the index: its headings, with the pages that are linked below them. A page
+// appears only in the first group that links to it. Pages of docs/ that no group links to form a last group.
 func (s *site) navigation(here *page) []group {
 	seen := map[string]bool{index: true}
 	add := func(to *group, name string) {
