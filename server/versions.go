@@ -30,9 +30,9 @@ func (m *Member) routineVersion() {
 	}
 }
 
-// decideVersion, on the leader, sets the cluster version to the lowest version of any member. It
-// raises the version only if all members have answered. It lowers the version only to the target of a
-// downgrade, and ends the downgrade once the lowest member version equals that target.
+// decideVersion, on the leader, sets the cluster version to the lowest version of any member. An existing
+// version changes only if all members have answered, and is lowered only to the target of a downgrade. The
+// downgrade ends once both the cluster version and the lowest member version equal that target.
 func (m *Member) decideVersion(ctx context.Context) {
 	if !m.service.Leads() {
 		return
