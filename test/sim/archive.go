@@ -48,7 +48,8 @@ type hostArchive struct {
 // archives reports whether the hosts of this cluster have archives.
 func (c *Cluster) archives() bool { return c.seed%4 == 2 }
 
-// keptEntries is small, so that followers need entries that a leader has not read from its disk.
+// keptEntries limits the applied entries that a starting member loads. It is small, so that followers
+// sometimes need entries that the leader has not loaded.
 const keptEntries = 10
 
 // kept returns how many applied entries a starting host loads for followers. With archives it
@@ -60,7 +61,7 @@ func (c *Cluster) kept() uint64 {
 	return keptEntries
 }
 
-// openArchive continues the archive of a member that starts.
+// openArchive opens the host's archive when its member starts. The first call creates the archive's disk.
 func (h *host) openArchive() {
 	if !h.c.archives() {
 		return
@@ -79,7 +80,7 @@ func (h *host) openArchive() {
 	h.after(h.c.archiveDelay(0, time.Second), h.tickArchive)
 }
 
-// archiveDelay returns a random time, like between, with the random numbers for archives.
+// archiveDelay is like Cluster.between, but draws from archiveRand.
 func (c *Cluster) archiveDelay(least, most time.Duration) time.Duration {
 	return least + time.Duration(c.archiveRand.Int64N(int64(most-least)))
 }
@@ -177,8 +178,8 @@ func (h *host) noteSnapshot(to uint64) {
 	}
 }
 
-// failArchiveDisk makes the disk of an archive fail for a while: it is full, or missing, or loses
-// unsynced data.
+// failArchiveDisk makes the disk of an archive fail for 1 to 30 seconds, and then schedules the next
+// failure. The failing calls are writes (a full disk), syncs, or nearly all calls (a missing disk).
 func (h *host) failArchiveDisk() {
 	if h.c.closing {
 		return

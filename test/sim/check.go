@@ -92,7 +92,7 @@ func (c *Cluster) checkHash(h *host) {
 	c.note(noteHash, h.id, uint64(at[0]), uint64(got.Hash))
 }
 
-// checkStatus checks a member's view of the consensus: a term has one leader.
+// checkStatus checks a member's raft status: each term must have at most one leader.
 func (c *Cluster) checkStatus(h *host) {
 	s := h.core.Status()
 	c.tails[h.data.Log.Last()] = true
@@ -157,8 +157,9 @@ func (c *Cluster) durable(h *host) (standing, error) {
 	return standing{r.HardState.GetTerm(), r.HardState.GetVote()}, log.Close()
 }
 
-// checkAnswer checks that an answer matches the model. Unless it is for a serializable read, it must
-// also include everything that was acknowledged before the request.
+// checkAnswer checks the revision of an answer and, for a read, compares the records with the model.
+// Except for serializable reads, the revision must be at least the newest one acknowledged before the
+// request.
 func (c *Cluster) checkAnswer(h *host, op *operation) {
 	a := op.answer
 	if op.ask.kind != stale && a.revision != 0 && a.revision < op.atLeast {

@@ -68,7 +68,7 @@ func (cl *client) think() {
 	cl.c.clock.after(pause, cl.next)
 }
 
-// dice returns the random numbers for this client.
+// dice returns the random source of this client.
 func (cl *client) dice() *rand.Rand {
 	if cl.rules {
 		return cl.c.lots

@@ -25,11 +25,11 @@ const (
 	leastFaults     = 10
 )
 
-// mostTime is the time limit of a seed. If it is reached, something is blocked.
+// mostTime is the virtual time within which a seed must reach these minimums. Otherwise something is blocked.
 const mostTime = 10 * time.Minute
 
-// segmentBytes is the size of a log segment. A few dozen entries fill it, so that a member that
-// was away needs a snapshot.
+// segmentBytes is the size of a log segment. A few dozen entries fill it, so old entries are soon deleted,
+// and a member that was away may need a snapshot.
 const segmentBytes = 4 << 10
 
 // clients is the number of concurrent clients.
@@ -61,7 +61,7 @@ type Tally struct {
 	Ended         int // expired leases
 	Renewals      int
 	Truncations   int // log tails that a later leader overwrote
-	Released      int // starts with a log that lacks its beginning
+	Released      int // starts at which the oldest log entries had been deleted
 
 	Bases    int // base snapshots added to archives
 	Restores int // successful restores from archives
@@ -78,7 +78,7 @@ type Tally struct {
 type WatchTally struct {
 	Events    int // delivered events
 	Responses int // responses with events
-	Fragments int // responses that were continued by others
+	Fragments int // responses with the Fragment flag
 	Created   int // watches that were created
 	Resumed   int // watches that were resumed on another stream
 	Behind    int // of these, on members that lagged
@@ -164,8 +164,8 @@ func unlessPanic(run func() error) (err error) {
 // randomness is locked by the run that has replaced crypto/rand.Reader.
 var randomness sync.Mutex
 
-// fromSeed runs a cluster with a crypto/rand.Reader that depends on the seed. The raft library
-// reads its election timeouts from there.
+// fromSeed calls run with crypto/rand.Reader replaced by a reader derived from the seed. The raft library
+// draws its election timeouts from that reader.
 func fromSeed(seed uint64, run func()) {
 	defer useSeed(seed)()
 	run()
@@ -268,7 +268,7 @@ func (c *Cluster) faults() int {
 	return n
 }
 
-// until runs events until done returns true. It fails if that takes longer than most.
+// until runs events until done returns true. The argument most limits the virtual time that this may take.
 func (c *Cluster) until(most time.Duration, done func() bool) error {
 	end := c.clock.now + most
 	for c.err == nil && !done() {
@@ -285,7 +285,7 @@ func (c *Cluster) until(most time.Duration, done func() bool) error {
 // members have applied the same entry, and compares them.
 func (c *Cluster) heal() error {
 	c.say("no more faults from now on")
-	c.closing = true // present faults end by themselves
+	c.closing = true // active faults end by themselves
 	return c.settle()
 }
 
@@ -318,8 +318,7 @@ func (c *Cluster) cutAll() error {
 // hearTime is how long watchers may need to get all their events when the cluster is idle.
 const hearTime = 30 * time.Second
 
-// restTime is how long a cluster may need to become idle. Present faults, elections and
-// requests end within it.
+// restTime is how long a cluster may need to become idle. Active faults, elections and requests end within it.
 const restTime = 90 * time.Second
 
 func (c *Cluster) converge() error {

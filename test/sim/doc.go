@@ -8,7 +8,7 @@
 // flushes, failing syncs, power cuts. It compares the member with
 //
 //   - a Model, which applies the entries of the log to a plain map of versions. After
-//     every start the whole content of the member, old versions included, must be the
+//     every start the member's state, including a sample of old revisions, must be the
 //     same as in the model;
 //   - the log: an applied entry never changes;
 //   - its callers: an acknowledged write exists, and a read sees all writes that were
@@ -55,9 +55,9 @@
 //
 // # Determinism
 //
-// No result depends on the order of a map, on a clock or on a goroutine. The storage engine has
-// goroutines; the simulator waits for them, and starts compactions itself. Watchers have random
-// numbers of their own and do not influence the rest, so a cluster behaves the same with and
-// without them. The raft library reads crypto/rand.Reader, which depends on the seed while a
-// cluster runs. So only one cluster can run at a time.
+// No result depends on map iteration order, on the real clock or on goroutine scheduling. The storage
+// engine has goroutines; the simulator waits for them, and starts compactions itself. Watchers have random
+// numbers of their own and do not influence the rest, so a cluster behaves the same with and without them.
+// The raft library reads crypto/rand.Reader, which depends on the seed while a cluster runs. So only one
+// cluster can run at a time.
 package sim

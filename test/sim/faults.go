@@ -19,7 +19,7 @@ type fault struct {
 	strike func(c *Cluster, h *host) (end func(), ok bool)
 }
 
-// faults has all faults with their frequencies.
+// faults lists the kinds of fault with their relative frequencies.
 var faults = []fault{
 	{"power cut", 14, (*Cluster).powerCut},
 	{"power cut of all", 3, (*Cluster).powerCutOfAll},
@@ -105,7 +105,7 @@ func (c *Cluster) powerCut(h *host) (func(), bool) {
 	return h.start, true
 }
 
-// loss returns what a power cut leaves on the disk.
+// loss returns a random disk.Crash, which selects the unsynced data that survives a power cut.
 func (c *Cluster) loss() disk.Crash {
 	if c.rng.IntN(3) == 0 {
 		return disk.LoseAll{}
@@ -140,9 +140,9 @@ func (c *Cluster) kill(h *host) (func(), bool) {
 	return h.startInDoubt, true
 }
 
-// startInDoubt restarts a killed member. A failed sync may have left writes that are readable
-// but will never be durable. A power cut often follows soon, and shows whether the member
-// relies on them.
+// startInDoubt restarts a killed member. A failed sync may have left writes that are readable but will
+// never be durable. Half the time a power cut follows within ten seconds, and shows whether the member
+// relies on those writes.
 func (h *host) startInDoubt() {
 	h.start()
 	c, life := h.c, h.life
@@ -309,7 +309,7 @@ func (h *host) repair() func() {
 	}
 }
 
-// failingRead kills a member, and makes a read of its next start fail.
+// failingRead kills a member, and makes one disk read fail during its next start.
 func (c *Cluster) failingRead(h *host) (func(), bool) {
 	if !h.up {
 		return nil, false
@@ -319,7 +319,7 @@ func (c *Cluster) failingRead(h *host) (func(), bool) {
 	return h.start, true
 }
 
-// handOver makes the leader transfer its leadership.
+// handOver makes the leader transfer its leadership to h.
 func (c *Cluster) handOver(h *host) (func(), bool) {
 	lead := c.byID[c.leader]
 	if lead == nil || lead == h || !lead.up {

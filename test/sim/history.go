@@ -19,7 +19,7 @@ func (c *Cluster) judge() error {
 	return c.linearizable()
 }
 
-// count adds the counters from the log and the model.
+// count tallies the compactions, and the log tails that a later leader overwrote.
 func (c *Cluster) count() {
 	for _, e := range c.model.entries {
 		if e.compaction {
@@ -71,12 +71,11 @@ func (c *Cluster) linearizable() error {
 // testimony returns the evidence for the effect of an operation, and whether to include it
 // in the linearizability check.
 //
-// A write without a known end may have taken effect at any time after its call, or never.
-// Trying all possibilities would take too long. So the log decides; at this point all members
-// are known to have the same one. If the write is in the log and changed something, it had
-// exactly that revision, and the search may place it at any time after its call. Otherwise it
-// had no effect, and is left out. The result is still a proof: a wrong log can only lead to a
-// wrong order, and then the search finds none.
+// A write without a known end may have taken effect at any time after its call, or never. Trying all
+// possibilities would take too long. So the log decides; at this point all members are known to have the
+// same one. If the write is in the log and changed something, it had exactly that revision, and the search
+// may place it at any time after its call. Otherwise it had no effect, and is left out. Trusting the log
+// cannot hide a violation: any order that the search finds must still explain every answer.
 func (c *Cluster) testimony(op *operation) (testimony, bool) {
 	switch {
 	case op.denied, op.ask.kind == administer:
@@ -108,7 +107,7 @@ type testimony struct {
 	whole bool
 }
 
-// keyspace is the state that clients observe if all operations run one after the other.
+// keyspace is the sequential model against which Porcupine checks the history.
 var keyspace = porcupine.Model{
 	Init: func() any { return &content{revision: 1, compacted: -1} },
 	Step: func(s, input, output any) (bool, any) {
@@ -254,7 +253,7 @@ func (s *content) grant(q question) (*content, answer) {
 	return &next, answer{revision: s.revision}
 }
 
-// revoke deletes the keys of a lease.
+// revoke removes a lease and deletes its keys. The revision advances only if the lease had keys.
 func (s *content) revoke(q question) (*content, answer) {
 	if !s.leases[q.lease] {
 		return s, answer{err: "LeaseNotFound"}

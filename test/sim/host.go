@@ -71,7 +71,7 @@ type host struct {
 // standing is a term and the vote in it.
 type standing struct{ term, vote uint64 }
 
-// now calls do in the member's present life.
+// now calls do in the member's current life, at once or, if the member is paused, when it resumes.
 func (h *host) now(do func()) { h.in(h.life, do) }
 
 // after calls do after d, if the member's life has not ended by then.
@@ -151,7 +151,8 @@ func (h *host) start() {
 	h.wake()
 }
 
-// refused handles a failed start. Only a failed read may cause it. The member is started again.
+// refused handles a failed start. If an injected read failure has struck, the member is started again a
+// second later; otherwise the run fails.
 func (h *host) refused(err error) {
 	if !h.reads.struck {
 		h.c.fail(fmt.Errorf("host %d: %w", h.id, err))
@@ -228,7 +229,7 @@ func (h *host) died(err error) {
 	h.c.clock.after(h.c.between(500*time.Millisecond, 3*time.Second), h.startInDoubt)
 }
 
-// end ends the member's life by a power cut. how selects what remains on its disk.
+// end ends the member's life by a power cut. The argument selects the unsynced data that survives.
 func (h *host) end(how disk.Crash) {
 	h.endOn(h.disk.CrashImage(how))
 	h.crashArchive(true)
@@ -256,8 +257,8 @@ func (h *host) endOn(image *disk.FS) {
 	h.disk, h.held, h.damaged = image, nil, ""
 }
 
-// tear writes to the log without a sync, so that a power cut finds an incomplete batch. The
-// member must be ended afterwards.
+// tear writes pending appends to the log and makes their sync fail, so that a power cut may leave an
+// incomplete batch. The member must be ended afterwards.
 func (h *host) tear() {
 	tasks := h.writing
 	if len(tasks) == 0 {

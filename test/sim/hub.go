@@ -9,7 +9,7 @@ import "time"
 type attendance struct {
 	coming   bool // CatchUp is scheduled
 	catching bool // CatchUp is running
-	meantime bool // another event happens during CatchUp
+	meantime bool // the method meanwhile is running other work inside CatchUp
 }
 
 // drawInbox returns a random limit for a hub's inbox: a small one in a third of the cases, otherwise 0
@@ -68,8 +68,8 @@ func (h *host) catchUp() {
 	})
 }
 
-// meanwhile is called when CatchUp holds no lock. One time in three it runs other work of the hub at
-// that point, as a concurrent goroutine might.
+// meanwhile is called whenever the hub flushes a sink. It acts only during CatchUp, which holds no lock at
+// that point. One time in three it then runs other work of the hub, as a concurrent goroutine might.
 func (h *host) meanwhile() {
 	dice := h.c.dice
 	if !h.attend.catching || h.attend.meantime || dice.IntN(3) > 0 {
@@ -95,7 +95,7 @@ func (h *host) meanwhile() {
 // notifyInterval is the interval of regular progress responses.
 const notifyInterval = 3 * time.Second
 
-// tickHub calls the hub's Tick.
+// tickHub calls the hub's Tick at random intervals, until the member's life ends.
 func (h *host) tickHub() {
 	dice := h.c.dice
 	h.after(50*time.Millisecond+time.Duration(dice.Int64N(int64(time.Second))), func() {

@@ -16,7 +16,7 @@ import (
 	"etcd.alt/internal/replica"
 )
 
-// decision is a proposal of a leader that is valid in its term only.
+// decision is a leader's proposal that is valid only in the term in which it was made.
 type decision struct {
 	term  uint64
 	lease int64 // the lease to revoke; 0 for a checkpoint
@@ -143,8 +143,8 @@ func (h *host) renew(id int64, c replica.Caller) {
 	h.answerRenewal(id, c, ttl, came, mark)
 }
 
-// answerRenewal continues with the result of a renewal. It records the promise when the client
-// gets its answer, because clients count the TTL from then on.
+// answerRenewal acts on the keeper's result for a renewal. It records the promise only when it answers the
+// client, because clients count the TTL from the answer.
 func (h *host) answerRenewal(id int64, c replica.Caller, ttl int64, came lease.Renewal, mark uint32) {
 	now, term := h.c.clock.now, h.keeper.Term()
 	switch came {
@@ -177,8 +177,8 @@ func (h *host) answerRenewal(id int64, c replica.Caller, ttl int64, came lease.R
 	}
 }
 
-// checkDecision checks an entry that is applied for the first time: a decision must be in the
-// log in its own term, and no lease may end before its promise.
+// checkDecision checks an entry that is applied for the first time: a decision must be logged in the term
+// in which it was made. No lease may expire more than promiseSlack before its promised time.
 func (c *Cluster) checkDecision(h *host, e *raftpb.Entry) {
 	r := &etcdserverpb.InternalRaftRequest{}
 	if e.GetType() != raftpb.EntryNormal || r.UnmarshalVT(e.GetData()) != nil {

@@ -27,7 +27,7 @@ type listener struct {
 	numbers int64       // watches so far
 }
 
-// watching is a watch from the view of its client, across all streams.
+// watching is a watch as its client sees it, across all streams.
 type watching struct {
 	watch.Request
 	number  int64
@@ -122,8 +122,8 @@ func (l *listener) call() {
 	}
 }
 
-// find returns a running member for the listener, or nil if the random choice is not serving. Half the
-// time it returns the serving member that lags most.
+// find returns a serving member for the listener, or nil. Half the time it picks the serving member that
+// lags most. Otherwise it picks a random member, and returns nil if that one is not serving.
 func (l *listener) find() (h *host) {
 	c := l.c
 	if one := c.hosts[c.dice.IntN(len(c.hosts))]; one.answers() {
@@ -163,7 +163,7 @@ func (l *listener) hangUp() {
 	l.watches = kept
 }
 
-// wish sends a random request.
+// wish sends a random request about half the time, and otherwise does nothing.
 func (l *listener) wish() {
 	switch n := l.c.dice.IntN(100); {
 	case n < 20 && len(l.watches) < mostWatches:
@@ -233,7 +233,7 @@ func (l *listener) drawWrong() *watching {
 		return w
 	case 1:
 		for _, o := range l.watches {
-			// With users, the ID may be free again by then.
+			// With users, a revoked permission may end o and free its ID before the request arrives.
 			if o.begun && !o.leaving && o.id != 0 && !hasUsers(l.c.seed) {
 				w.ID = o.id
 				return w
@@ -254,7 +254,7 @@ func (l *listener) create(w *watching) {
 	n.request(func() { n.admit(w, r) })
 }
 
-// cancel requests the cancellation of a created watch, if there is one.
+// cancel picks a random watch and requests its cancellation, unless it is not created yet or already leaving.
 func (l *listener) cancel() {
 	if len(l.watches) == 0 {
 		return

@@ -63,8 +63,8 @@ func (c *Cluster) administer() {
 	h.wake()
 }
 
-// drawChange returns a random change that is valid for the membership that a host knows, nil for
-// none. Removals often concern the host itself.
+// drawChange returns a random change based on the membership that h has applied, nil for none. Removals
+// often target h itself.
 func (c *Cluster) drawChange(h *host) (*raftpb.ConfChange, error) {
 	now := h.machine.View().Members
 	var voters, learners []uint64

@@ -98,7 +98,8 @@ func NewModel() *Model {
 	return &Model{Revision: 1, Compacted: -1, Before: -1, Alarms: map[[2]uint64]bool{}, Leases: map[int64]Lease{}, grantedAt: map[int64]uint64{}, users: nobody, nobody: nobody, keys: map[string][]version{}, byID: map[uint64]uint64{}}
 }
 
-// Apply applies entries in order. An entry that was applied before must be the same.
+// Apply applies entries in order. It returns an error if an entry differs from the one already applied at
+// its index.
 func (m *Model) Apply(entries []*raftpb.Entry) error {
 	for _, e := range entries {
 		i := e.GetIndex()
@@ -474,8 +475,9 @@ func (r record) encode(b []byte) []byte {
 	return append(b, value...)
 }
 
-// Hash returns the hash of the keys at a revision, exactly by its definition: over the records
-// that exist after a finished compaction at compacted, in the order of their revisions.
+// Hash returns the hash of the keys at a revision. It covers the records that remain after a finished
+// compaction at compacted, in revision order, except for tombstones at compacted. If any key exists at the
+// revision, it also skips the records up to compacted that a reader at the revision does not see.
 func (m *Model) Hash(compacted, revision int64) uint32 {
 	left, anyKept := m.left(compacted, revision)
 	data := []byte("key")

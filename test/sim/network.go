@@ -140,7 +140,8 @@ func (n *network) sever(links []link) (mend func()) {
 	}
 }
 
-// worthTelling returns false for frequent messages, which are left out of the trace.
+// worthTelling reports whether a message belongs in the trace. Heartbeats and their responses are left out
+// unless they carry a context.
 func worthTelling(m *raftpb.Message) bool {
 	t := m.GetType()
 	return t != raftpb.MsgHeartbeat && t != raftpb.MsgHeartbeatResp || len(m.GetContext()) > 0

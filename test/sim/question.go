@@ -172,7 +172,7 @@ func (q question) rangeRequest() *etcdserverpb.RangeRequest {
 	return &etcdserverpb.RangeRequest{Key: []byte(q.key), RangeEnd: bytesOrNil(q.end), Revision: q.revision}
 }
 
-// inLog returns a write as a replicated request of a user.
+// inLog converts a write to the request that is stored in the log, with the given ID and user.
 func (q question) inLog(id uint64, by auth.Subject) *etcdserverpb.InternalRaftRequest {
 	r := &etcdserverpb.InternalRaftRequest{}
 	if q.kind == administer {
@@ -233,7 +233,7 @@ type answer struct {
 	succeeded bool   // the comparison was true
 }
 
-// kv is a record from the view of a client.
+// kv is a record as a client sees it.
 type kv struct {
 	key, value           string
 	create, mod, version int64

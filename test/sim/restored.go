@@ -42,8 +42,8 @@ type RestoredTally struct {
 	Acknowledged int // writes acknowledged after the restore
 	Lost         int // of these, writes that the running members lack at the end
 	Stopped      int // times that a member stopped because of conflicting logs
-	Down         int // members that had stopped at the end
-	Whole        int // clusters with members that all agreed at the end
+	Down         int // members that were down at the end
+	Whole        int // clusters in which all members were running and agreed at the end
 	Snapshots    int // installed snapshots
 }
 

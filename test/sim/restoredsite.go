@@ -64,7 +64,8 @@ func (s *spot) start() {
 	}
 	s.life++
 	s.rooms, s.up, s.served, s.woken, s.why = rooms, true, false, false, nil
-	// A member may be killed before it writes its commit index. It may then replace later entries.
+	// A member may be killed before it writes its commit index. It may then replace entries above the
+	// recovered index, so their keys no longer count as committed.
 	known := max(s.data.Applied.Index, s.data.Recovered.HardState.GetCommit())
 	maps.DeleteFunc(s.committed, func(_ string, index uint64) bool { return index > known })
 	s.r.say("site %d starts: the store has %d, the log %d to %d, term %d", s.id, s.data.Applied.Index, s.data.Recovered.Prev.Index+1, s.last(), s.data.Recovered.HardState.GetTerm())

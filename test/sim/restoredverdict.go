@@ -2,9 +2,10 @@ package sim
 
 import "fmt"
 
-// judge checks the cluster at the end of a run. A member that follows a leader must have the leader's state. A
-// write that was acknowledged after the restore may be missing only if no running member has committed it. In
-// addition, a member that had it must have stopped because of conflicting logs (see explained).
+// judge checks the cluster at the end of a run, if a majority is running. A member that follows a leader
+// must have the leader's state. A write that was acknowledged after the restore may be missing only if no
+// running member has committed it. In addition, a member that had it must have stopped because of
+// conflicting logs (see explained).
 func (r *restoredRun) judge() error {
 	var group []*spot
 	up := 0

@@ -47,7 +47,7 @@ type opening struct {
 	// segment is the size of the log's segments. It is small, so that segments are completed
 	// and deleted within a seed.
 	segment int64
-	// kept is the number of entries before the durable state that are read into memory; 0 for all.
+	// kept limits the applied log entries that are read into memory; 0 for no limit.
 	kept uint64
 	// fatal is called when the storage engine has failed.
 	fatal func(error)

@@ -22,7 +22,7 @@ import (
 // Outcome is the result of a Run.
 type Outcome struct {
 	Steps, Crashes, Entries, Acknowledged, Reads, FailedSyncs int
-	// Trace is a hash of all random choices and answers. The same seed gives the same hash.
+	// Trace is a hash of the traced steps and answers. The same seed gives the same hash.
 	Trace uint64
 }
 
@@ -186,7 +186,7 @@ func (r *run) step() error {
 	return nil
 }
 
-// turn runs a turn of the Core. Only a failed sync may end it.
+// turn runs a turn of the Core. Only a failed sync may stop the member.
 func (r *run) turn() error {
 	if err := r.core.Turn(); err != nil {
 		return r.died(err)
@@ -230,7 +230,7 @@ func (r *run) restart(why string, image *disk.FS) error {
 	return r.start()
 }
 
-// stop closes the member's files.
+// stop ends the member, checks that every caller was answered, and closes the files.
 func (r *run) stop() error {
 	if err := r.core.Finish(r.dead || r.failSyncs); err != nil && !r.failSyncs {
 		return err
@@ -290,7 +290,7 @@ type query struct {
 	told    bool
 }
 
-// once checks that each caller gets exactly one answer.
+// once records that a caller was answered. A second answer fails the run.
 func (r *run) once(told *bool) {
 	if *told {
 		r.err = errors.New("a caller was told twice")
@@ -335,7 +335,7 @@ func (r *run) finishAppends() {
 	r.core.WriteLog(tasks)
 }
 
-// finishApplies runs one of the waiting applies.
+// finishApplies runs the oldest waiting apply task, if there is one.
 func (r *run) finishApplies() {
 	if len(r.entries) == 0 {
 		return

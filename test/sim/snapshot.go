@@ -81,7 +81,7 @@ func (c *Cluster) spoil(archive *[]byte) bool {
 	return true
 }
 
-// deliverSnapshot delivers a snapshot, and reports whether it has arrived.
+// deliverSnapshot delivers a snapshot, and reports whether the destination accepted it.
 func (n *network) deliverSnapshot(l link, sent *raftpb.Message, data, archive []byte, spoiled bool) bool {
 	to, meta := n.c.byID[l.to], sent.GetSnapshot().GetMetadata()
 	if n.cut[l] > 0 || !to.up || to.paused > 0 || to.damaged != "" {
@@ -108,8 +108,8 @@ func (n *network) deliverSnapshot(l link, sent *raftpb.Message, data, archive []
 	return true
 }
 
-// errNoSpace is the error of a full disk. Production code checks for space before it copies the
-// store.
+// errNoSpace is the error of a full disk. A host with a damaged disk also returns it instead of copying
+// the store, like production code, which checks for space first.
 var errNoSpace = errors.New("no space left on device")
 
 // Checkpoint implements replica.Stages.
@@ -138,8 +138,8 @@ func (s *hostStages) Install(task *raft.Append) {
 	})
 }
 
-// interrupt begins the install of a snapshot, and cuts the power after some calls on the disk.
-// The member must be ended afterwards.
+// interrupt runs the pending snapshot install, if there is one. To simulate a power cut, it makes all
+// changes to the disk fail after a random number of calls. The member must be ended afterwards.
 func (h *host) interrupt() {
 	if h.installing == nil {
 		return

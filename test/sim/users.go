@@ -232,7 +232,8 @@ func door(by *machine.Rights, q question, r *etcdserverpb.InternalRaftRequest) e
 	return nil
 }
 
-// offer proposes a request for its user, if the first access check succeeds.
+// offer runs the first access check for a request. If the check passes, offer proposes the request or, for
+// a renewal, passes it to the lease keeper.
 func (k *call) offer() error {
 	v := k.h.machine.View()
 	by := rights(v, k.op.user)

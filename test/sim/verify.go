@@ -14,8 +14,8 @@ import (
 	"etcd.alt/internal/mvcc"
 )
 
-// verify compares the whole content of a member, old versions included, with the model, which
-// has applied the same entries.
+// verify compares a member's state with the model, which must have applied the same entries. It checks the
+// keys at the newest revision and at up to 20 evenly spaced revisions.
 func verify(view *machine.View, m *Model) error {
 	if view.Applied != m.Index || view.Keys.Revision != m.Revision {
 		return fmt.Errorf("the member is at entry %d and revision %d, the model at %d and %d", view.Applied, view.Keys.Revision, m.Index, m.Revision)

@@ -139,8 +139,8 @@ func (n *watchStream) created(r response) error {
 	return nil
 }
 
-// compacted processes the end of a watch after its next revision was compacted. The client
-// continues with the remaining history.
+// compacted processes the end of a watch after its next revision was compacted. Unless it has cancelled
+// the watch, the client then creates a new one at the compacted revision.
 func (n *watchStream) compacted(w *watching, r response) error {
 	switch {
 	case !r.Canceled, w.ended, len(r.Events) > 0:
@@ -182,7 +182,7 @@ func (n *watchStream) canceled(w *watching) error {
 	return nil
 }
 
-// progress checks that a watch has got everything up to a revision.
+// progress checks that a watch has received all its events up to a revision.
 func (n *watchStream) progress(w *watching, revision int64) error {
 	if !w.begun || w.ended || w.doomed {
 		return nil

@@ -152,7 +152,8 @@ func (n *watchStream) wait() {
 	n.h.after(n.l.c.readPause(), n.read)
 }
 
-// readPause returns a random pause before the next read. Some are very long.
+// readPause returns a random pause before the next read. One in 30 lasts 3 to 25 seconds, except at the
+// end of a run.
 func (c *Cluster) readPause() time.Duration {
 	least, most := time.Millisecond, 30*time.Millisecond
 	switch n := c.dice.IntN(30); {

@@ -52,7 +52,7 @@ func (w workload) put() *etcdserverpb.PutRequest {
 // lease returns the ID of a random lease, which may not exist.
 func (w workload) lease() int64 { return int64(w.rng.IntN(6)) - 1 }
 
-// leases sets a random request about leases.
+// leases sets a random lease grant, revocation or checkpoint in r.
 func (w workload) leases(r *etcdserverpb.InternalRaftRequest) {
 	switch n := w.rng.IntN(10); {
 	case n < 5:
@@ -125,7 +125,7 @@ func (w workload) op(depth int) *etcdserverpb.RequestOp {
 	return &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestTxn{RequestTxn: w.txn(depth - 1)}}
 }
 
-// request returns a random replicated request with an ID. revision is the present one.
+// request returns a random encoded log request with the given ID. revision is the store's current revision.
 func (w workload) request(id uint64, revision int64) ([]byte, error) {
 	r := &etcdserverpb.InternalRaftRequest{Header: &etcdserverpb.RequestHeader{ID: id}}
 	switch n := w.rng.IntN(100); {

@@ -97,8 +97,8 @@ func (d *FS) Inject(fault func(op Op, path string) error) {
 	d.mu.inject = fault
 }
 
-// SetCapacity limits the bytes of all files. A write above it fails with ENOSPC after the part
-// that fits was written. 0 means no limit.
+// SetCapacity limits the total size of all files. A write that would exceed the limit stores the part that
+// fits and then fails with ENOSPC. 0 means no limit.
 func (d *FS) SetCapacity(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -123,7 +123,7 @@ func (d *FS) ReadFile(name string) ([]byte, error) {
 	return slices.Clone(n.data), nil
 }
 
-// WriteFile creates a file with these bytes, durable under its name.
+// WriteFile creates or replaces a file, and syncs both the file and its directory.
 func (d *FS) WriteFile(name string, data []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -120,8 +120,7 @@ func (j judge) keys(right authpb.Permission_Type, r Range) error {
 	return nil
 }
 
-// May reports whether a user has permission to read or write a key, if authentication is
-// enabled.
+// May reports whether a user has permission to read or write a key. It assumes that authentication is enabled.
 func (s *State) May(user string, right authpb.Permission_Type, key string) bool {
 	j := judge{State: s, user: user}
 	return j.root() || j.known(user) && j.one(right, key)
