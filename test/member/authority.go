@@ -56,9 +56,9 @@ func (a *Authority) write(name, kind string, der []byte) string {
 // File returns the path of the CA's certificate.
 func (a *Authority) File() string { return filepath.Join(a.dir, "ca") }
 
-// Issue writes a certificate with a common name and its key. It replaces an earlier one with
-// the same name. The certificate is valid for 127.0.0.1 and localhost, and for both sides of a
-// connection.
+// Issue writes a certificate with the given common name, and a new private key for it. The files replace
+// any earlier ones for that name. The certificate is valid for 127.0.0.1 and localhost, and for both sides
+// of a connection.
 func (a *Authority) Issue(name string) (certFile, keyFile string) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -164,7 +164,7 @@ func (m *Member) Kill() {
 	m.cmd = nil
 }
 
-// Stop stops the process with SIGTERM, and checks its exit.
+// Stop stops the process with SIGTERM. The test fails unless the exit status is 0.
 func (m *Member) Stop() {
 	m.t.Helper()
 	require.NoError(m.t, m.cmd.Process.Signal(syscall.SIGTERM))

@@ -22,7 +22,8 @@ const (
 	blocks       = 110
 )
 
-// block is the block of this process. It belongs to the process until its end.
+// block is the block from which this process currently takes ports. A claimed block stays claimed until
+// the process exits.
 var block struct {
 	sync.Mutex
 	owners []net.Listener // on the first port of each block; the garbage collector would close one without a reference

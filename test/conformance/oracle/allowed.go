@@ -15,8 +15,7 @@ type difference struct {
 	name  string
 	since string // the version of etcd that answers like this program
 	where string // its place in versions.md, the list of differences between 3.4.23 and 3.7.1
-	// occurs reports whether a long run must meet the difference, given the capabilities of the
-	// tested member.
+	// occurs reports whether a long run must encounter the difference, given the capabilities of the tested member.
 	occurs func(capabilities) bool
 	// settle removes the difference from both answers, which it may change, and reports whether
 	// it was there. It does not change other differences.
@@ -252,8 +251,9 @@ func settleHashAtCompaction(c *circumstances, ours, theirs *Answer) bool {
 	return true
 }
 
-// settle removes every allowed difference from copies of two answers. It returns the rows that
-// it has used, and whether the answers are then correct.
+// settle removes every allowed difference from copies of two answers. It returns the names of the rows
+// that it used, and whether the answers then agree. Answers that are equal from the start do not agree if
+// a row requires them to differ; see difference.due.
 func (c *circumstances) settle(rows []difference, ours, theirs Answer) (took []string, equal bool) {
 	if ours.equal(theirs) {
 		due := slices.ContainsFunc(rows, func(d difference) bool { return d.due != nil && d.due(c, theirs) })

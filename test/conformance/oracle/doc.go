@@ -2,10 +2,10 @@
 // and to Debian's etcd 3.4, and compares the complete answers: messages, headers, codes and
 // texts of errors.
 //
-// A Generator makes operations from a seed and from the revisions in the answers. The cluster
-// ID, the member ID and the term of each side must be constant, and are then masked. Any other
-// difference must be a row in the table of allowed differences; each row names the version that
-// introduced the difference. A row that a long run never needs is also a failure. A mismatch is
-// reported with the seed, the command that repeats it and, if possible in the time limit, a
+// A Generator makes operations from a seed and from the revisions in the answers. The cluster ID, the
+// member ID and the term of each side are masked. They must be constant, except that the term may rise
+// after a restart. Any other difference must be a row in the table of allowed differences; each row names
+// the version that introduced the difference. A row that a long run never needs is also a failure. A
+// mismatch is reported with the seed, the command that repeats it and, if possible in the time limit, a
 // short list of operations that shows it on new members.
 package oracle

@@ -27,7 +27,7 @@ type Generator struct {
 	// compaction, 3.4 also hashes records that it has not deleted yet, which can take some 100
 	// ms.
 	sweeping int
-	// waits means that every compaction is physical.
+	// waits, if set, makes every compaction physical.
 	waits bool
 }
 
@@ -141,7 +141,8 @@ type rangeKind struct {
 	// stable: the request writes nothing, so the same range can be requested again, which the
 	// comparison of sorted answers may need.
 	stable bool
-	// strange: an invalid sort order is allowed. 3.4 accepts it, so the request must not write.
+	// strange: an invalid sort order is allowed. Only 3.4 accepts it, so a request that also wrote would
+	// make the two stores diverge.
 	strange bool
 }
 

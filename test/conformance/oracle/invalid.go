@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// invalid returns an invalid request, alone or deep in a transaction.
+// invalid returns a request that is usually invalid. The invalid part may be deep in a transaction.
 func (g *Generator) invalid() Operation {
 	switch g.rng.IntN(10) {
 	case 0:

@@ -45,7 +45,7 @@ func text(m proto.Message) string {
 
 var longValue = regexp.MustCompile("x{100,}|v{100,}")
 
-// route returns the path of a request, and an empty response.
+// route returns the gRPC method of a request, and an empty response of the matching type.
 func route(request proto.Message) (path string, response proto.Message) {
 	switch request.(type) {
 	case *pb.RangeRequest:
@@ -68,7 +68,7 @@ func route(request proto.Message) (path string, response proto.Message) {
 	panic(fmt.Sprintf("oracle: no method takes %T", request))
 }
 
-// readsOnly reports whether an operation changes nothing.
+// readsOnly reports whether an operation is a Range or a HashKV. It is false even for a read-only Txn.
 func (o Operation) readsOnly() bool {
 	switch o.Request.(type) {
 	case *pb.RangeRequest, *pb.HashKVRequest:

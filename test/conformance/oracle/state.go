@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// capabilities has the features of the tested member. Other requests are not sent.
+// capabilities has the optional features that the tested member supports. The generator uses only those.
 type capabilities struct{ compact, hashKV, lease bool }
 
 // probe determines the capabilities with harmless requests.
@@ -34,7 +34,7 @@ type state struct {
 	revision int64
 	// compacted is the revision of the last compaction, -1 before the first.
 	compacted int64
-	// seen has the last known record of each key.
+	// seen has, for each key, the record that a range returned last. The record may be outdated.
 	seen map[string]*mvccpb.KeyValue
 	// hashes has 3.4's answers to HashKV since the last compaction, by revision.
 	hashes map[int64]*pb.HashKVResponse

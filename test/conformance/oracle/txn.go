@@ -155,7 +155,7 @@ func (g *Generator) setUnion(c *pb.Compare, union pb.Compare_CompareTarget) {
 	}
 }
 
-// number returns the known value, a similar one, one of others, or an absurd one.
+// number returns the value seen, a value that is off by one, an extreme value, or an element of others.
 func (g *Generator) number(seen int64, others ...int64) int64 {
 	switch n := g.rng.IntN(100); {
 	case n < 50:

@@ -31,7 +31,7 @@ type Report struct {
 	Operations int
 	Took       time.Duration
 	Revision   int64
-	Served     string         // capabilities of the tested member beyond the keys
+	Served     string         // optional features that the tested member supports
 	Kinds      map[string]int // operations by kind
 	Errors     map[string]int // answers by error text
 	Allowed    map[string]int // differences by row
@@ -62,7 +62,7 @@ type pair struct {
 	history      []Operation
 }
 
-// newPair starts two new members. The caller closes it.
+// newPair starts two new members. The caller must close the pair.
 func newPair(c Config) (*pair, error) {
 	type started struct {
 		s   *side

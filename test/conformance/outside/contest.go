@@ -30,7 +30,7 @@ func contend(ctx context.Context, c *clientv3.Client, contest *outside.Contest, 
 	}, tell)
 }
 
-// session is the common part of contestants.
+// session is the part that locker and candidate share.
 type session struct {
 	*concurrency.Session
 	c   *clientv3.Client
@@ -53,7 +53,7 @@ func (s *session) write(ctx context.Context, turn clientv3.Cmp, key string) bool
 	return err != nil || res.Succeeded
 }
 
-// locker is in the queue of a lock.
+// locker implements outside.Session for a lock.
 type locker struct {
 	session
 	m *concurrency.Mutex
@@ -64,7 +64,7 @@ func (l *locker) Proclaim(context.Context, string) bool      { return true }
 func (l *locker) Write(ctx context.Context, key string) bool { return l.write(ctx, l.m.IsOwner(), key) }
 func (l *locker) Leave(ctx context.Context) error            { return l.m.Unlock(ctx) }
 
-// candidate is in the queue of an election.
+// candidate implements outside.Session for an election.
 type candidate struct {
 	session
 	e *concurrency.Election

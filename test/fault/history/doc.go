@@ -1,11 +1,11 @@
 // Package history records the answers to clients of a cluster, and checks them.
 //
-// Every answer of a member has the revision of its view, and every write that changes something
-// makes the next revision. So the Ledger has the changes of each revision. They come from the
-// answers, and for writes with an unknown outcome from the cluster, which still has the
-// history. A write that the cluster does not have had no effect, or will have one in a later
-// epoch, on keys that are not read any more. The Ledger remembers it, to distinguish it from a
-// write that was never sent.
+// Every answer of a member carries the revision of its view, and every write that changes something
+// creates the next revision. The Ledger records the change of each revision. It takes the changes from the
+// answers; for writes with an unknown outcome it reads them from the cluster, which still has the history.
+// A write that the cluster does not have had no effect, or will have one in a later epoch, on keys that
+// are not read any more. The Ledger remembers such a write, to distinguish it from a write that was never
+// sent.
 //
 // An epoch is checked when it is over and its keys are not used any more:
 //

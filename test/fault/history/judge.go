@@ -55,8 +55,8 @@ func (l *Ledger) checkAnswer(o *Op) error {
 	return nil
 }
 
-// checkOrder checks that an operation has seen everything that was acknowledged before its
-// call.
+// checkOrder checks that each operation has seen everything that was acknowledged before its call. It
+// ignores serializable reads.
 func checkOrder(answered, late []*Op) error {
 	byReturn := slices.DeleteFunc(slices.Clone(answered), func(o *Op) bool { return o.Kind == Stale })
 	byCall := append(slices.Clone(byReturn), late...)
@@ -78,7 +78,7 @@ func checkOrder(answered, late []*Op) error {
 	return nil
 }
 
-// checkLives checks that the revisions of a member do not decrease during its life.
+// checkLives checks that the revisions in a member's answers do not decrease within one run of its process.
 func checkLives(answered []*Op) error {
 	type life struct {
 		member uint64

@@ -15,7 +15,7 @@ type Ledger struct {
 	// deletes by their key.
 	puts    map[string]*Op
 	deletes map[string][]*Op
-	Late    int // effects of operations with an unknown outcome
+	Late    int // the number of operations with an unknown outcome that took effect
 }
 
 // NewLedger returns the Ledger of a cluster without keys.
@@ -101,7 +101,7 @@ func (l *Ledger) claim(c Change) *Op {
 	return waiting[0]
 }
 
-// age marks the remaining writes as those of an earlier epoch.
+// age marks the pending writes as belonging to an earlier epoch, by setting their Call to 0.
 func (l *Ledger) age() {
 	for _, o := range l.puts {
 		o.Call = 0

@@ -26,8 +26,7 @@ const (
 	Answered                // it was executed
 )
 
-// KV is a record from the view of a client. If Version is above 0, the key exists, even if
-// Value is empty.
+// KV is a record as a client sees it. If Version is above 0, the key exists, even if Value is empty.
 type KV struct {
 	Key, Value           string
 	Create, Mod, Version int64
@@ -107,7 +106,7 @@ func (o *Op) String() string {
 	return s
 }
 
-// Change is the change of a revision.
+// Change is the put or deletion of one key that created a revision.
 type Change struct {
 	Key, Value string
 	Deleted    bool

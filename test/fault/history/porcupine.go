@@ -13,7 +13,7 @@ import (
 // patience limits the search for an order. A timeout is a failure.
 const patience = time.Minute
 
-// linearizable lets Porcupine search for an order.
+// linearizable checks with Porcupine that the operations, except serializable reads, are linearizable.
 func (l *Ledger) linearizable(answered, late []*Op) error {
 	all := slices.Clone(late)
 	for _, o := range answered {
@@ -89,7 +89,8 @@ func sharpen(all []*Op) []porcupine.Operation {
 	return ops
 }
 
-// writes reports whether the operation has made its revision.
+// writes reports whether the operation created its revision. If the outcome is unknown, the operation must
+// be one that took effect.
 func (o *Op) writes() bool { return o.Outcome == Unknown || o.changes() }
 
 // content has the keys at a revision.
@@ -110,7 +111,7 @@ var keyspace = porcupine.Model{
 	},
 }
 
-// step executes an operation, and reports whether it is possible here.
+// step executes an operation, and reports whether its answer is possible in state c.
 func (c content) step(o *Op) (content, bool) {
 	i, there := slices.BinarySearchFunc(c.kvs, o.Key, func(kv KV, key string) int { return strings.Compare(kv.Key, key) })
 	var before []KV

@@ -17,7 +17,7 @@ const (
 // Renewal is a call that renews a lease, or that has granted it. Times are in nanoseconds since
 // a common origin.
 type Renewal struct {
-	Call, Return int64 // Return is also set after a timeout
+	Call, Return int64 // Return is set even after a timeout
 	Outcome      Outcome
 }
 
@@ -43,7 +43,7 @@ type Tally struct {
 	Longest   time.Duration // the longest time that a lease was kept alive
 	Promised  int           // reads during the promised time
 	Ended     int           // leases with an observed end
-	LastAfter time.Duration // the longest time from the possible end of a lease to the observed one
+	LastAfter time.Duration // the longest time from a lease's latest possible expiry to its observed end
 }
 
 func (t Tally) String() string {

@@ -43,7 +43,7 @@ func newLink() *link {
 	return l
 }
 
-// set changes the rule.
+// set changes the rule. If the link stops swallowing, set resets the connections that have lost bytes.
 func (l *link) set(r Rule) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,7 +78,7 @@ func (l *link) now() (Rule, <-chan struct{}) {
 	return l.mu.rule, l.mu.changed
 }
 
-// swallows reports whether arriving bytes of c are lost, and records it.
+// swallows reports whether the link currently loses bytes. If so, it marks c as having lost some.
 func (l *link) swallows(c *conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

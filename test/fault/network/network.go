@@ -29,7 +29,7 @@ type Network struct {
 		sync.Mutex
 		closed   bool
 		hosts    []Host
-		greeting map[net.Conn]bool // connections before the dialing member is known
+		greeting map[net.Conn]bool // connections that have not sent their first header yet
 		conns    map[*conn]ends
 	}
 }
@@ -79,7 +79,8 @@ func (n *Network) Rename(i int, id uint64) {
 	n.mu.hosts[i].ID = id
 }
 
-// Set sets the rule of the link from one member to another.
+// Set sets the rule of the link from one member to another. If the rule cuts the link, Set also resets the
+// connections that unknown senders have opened to either member.
 func (n *Network) Set(from, to int, rule Rule) {
 	n.links[from][to].set(rule)
 	if rule.Loss == Pass {

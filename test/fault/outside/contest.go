@@ -13,11 +13,11 @@ type Session interface {
 	Done() <-chan struct{}
 	// Enter enters the queue, and returns when it is the session's turn.
 	Enter(ctx context.Context) error
-	// Proclaim proclaims a value, in an election. It reports whether it may still be the
-	// session's turn.
+	// Proclaim proclaims a value in an election, and does nothing for a lock. It returns false only if the
+	// session is known to have lost its turn.
 	Proclaim(ctx context.Context, value string) bool
-	// Write writes the fencing token to a key, on the condition that it is still the session's
-	// turn. It returns false if the condition was false.
+	// Write writes the fencing token to a key, on the condition that it is still the session's turn. It
+	// returns false only if the condition is known to have failed.
 	Write(ctx context.Context, key string) bool
 	Leave(ctx context.Context) error
 	// Stall ends the renewals of the lease.
@@ -39,8 +39,8 @@ func (c *Contest) Run(ctx context.Context, open func(context.Context) (Session, 
 	}
 }
 
-// session takes turns with s until its lease is lost or stalled. After a failed call s stays in use,
-// and the failed call must not leave other contestants blocked.
+// session uses s to compete for turns, until s loses its lease or its turn, stalls, or ctx ends. After a
+// failed call s stays in use, and the failed call must not leave other contestants blocked.
 func (c *Contest) session(ctx context.Context, s Session, rng *rand.Rand, tell func(Turn)) {
 	for ctx.Err() == nil {
 		select {
@@ -68,7 +68,7 @@ func (c *Contest) session(ctx context.Context, s Session, rng *rand.Rand, tell f
 			return
 		}
 		leaving, cancel := context.WithTimeout(ctx, WriteWithin)
-		_ = s.Leave(leaving) // if this fails, it still has its turn, and enters again
+		_ = s.Leave(leaving) // after a failure s may still have its turn; it enters again anyway
 		cancel()
 	}
 }

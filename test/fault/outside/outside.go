@@ -12,7 +12,7 @@ type Request struct {
 	ID int64
 	// To is the number of the list of endpoints, from 0 on.
 	To int
-	// Op is the operation. The value of a Put is in Value.
+	// Op is the operation. A Put writes Value instead of Op.Value.
 	Op    history.Op
 	Value string
 	// Patience is the timeout of the operation.

@@ -11,13 +11,13 @@ const Never = math.MaxInt64 / 4
 // Span is the time in which a permission or a password is valid. Times are in nanoseconds since
 // a common origin.
 type Span struct {
-	Asked int64 // when it was requested: it is not valid before
-	Given int64 // when that was acknowledged: it is valid from then on; else Never
-	Taken int64 // when its end was requested: it is valid until then; else Never
-	Gone  int64 // when that was acknowledged: it is not valid from then on; else Never
+	Asked int64 // when it was requested; not valid before this time
+	Given int64 // when the request was acknowledged, or Never; certainly valid from this time until Taken
+	Taken int64 // when its removal was requested, or Never
+	Gone  int64 // when the removal was acknowledged, or Never; not valid after this time
 }
 
-// Open returns a span that is about to be requested.
+// Open returns the span of a permission or password that is being requested at the given time.
 func Open(now int64) Span { return Span{Asked: now, Given: Never, Taken: Never, Gone: Never} }
 
 // must reports whether the permission or password is certainly valid throughout [from, to].

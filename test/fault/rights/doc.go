@@ -9,11 +9,12 @@
 //
 // The checks are:
 //
-//   - No call was answered if its permission or password was certainly invalid when it was
-//     sent. A write is checked against the time interval that its revision implies. A
+//   - No call was answered if its permission or password was certainly invalid throughout
+//     the call. A write is checked against the time interval that its revision implies. A
 //     serializable read may use an older state, because its member may lag.
-//   - No refused write was executed, and none that was never sent. None was executed
+//   - Every executed write was sent by a client and was not refused. None was executed
 //     twice, and no acknowledged write is missing.
 //   - No call was refused if its permission and password were certainly valid, except for
-//     serializable reads. The same holds for logins.
+//     serializable reads. The same holds for logins. A token that is not Lasting may be
+//     refused at any time.
 package rights

@@ -25,7 +25,7 @@ type Tally struct {
 	Sure     int // of these, calls that had to be answered
 	Refused  int // refused calls
 	Rightly  int // of these, calls that had to be refused
-	Late     int // effects of calls with an unknown outcome
+	Late     int // writes with an unknown outcome that took effect
 }
 
 func (t Tally) String() string {
