@@ -92,10 +92,14 @@ func (v *View) Held(q *etcdserverpb.RangeRequest) int64 {
 	if q.CountOnly || natural(q) && q.SortTarget == etcdserverpb.RangeRequest_KEY {
 		return 0
 	}
-	n := int64(v.count(newSpan(q.Key, q.RangeEnd), v.Revision)) * foundBytes
+	rev := v.Revision
+	if q.Revision > 0 {
+		rev = min(q.Revision, rev)
+	}
+	n := int64(v.count(newSpan(q.Key, q.RangeEnd), rev)) * foundBytes
 	if q.SortTarget == etcdserverpb.RangeRequest_VALUE {
 		room := Room{math.MaxInt64, math.MaxInt64}
-		v.Fits(&etcdserverpb.RangeRequest{Key: q.Key, RangeEnd: q.RangeEnd}, &room)
+		v.Fits(&etcdserverpb.RangeRequest{Key: q.Key, RangeEnd: q.RangeEnd, Revision: rev}, &room)
 		n += math.MaxInt64 - room.Bytes
 	}
 	return n

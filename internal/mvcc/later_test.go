@@ -207,3 +207,19 @@ func must(r Result, err error) Result {
 	}
 	return r
 }
+
+func TestHeld_CountsAtTheRevisionOfTheRequest(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	u.Put([]byte("k"), make([]byte, 10_000), 0)
+	before := u.End()
+	u.Delete("k")
+	u.End()
+	v := commit(t, s, u)
+	q := &etcdserverpb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z"), SortTarget: etcdserverpb.RangeRequest_VALUE}
+	require.Zero(t, v.Held(q))
+	q.Revision = before
+	require.Greater(t, v.Held(q), int64(10_000))
+}
