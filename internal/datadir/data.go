@@ -129,7 +129,9 @@ func (d *Data) open(o *Options) error {
 			return fmt.Errorf("bootstrap: %w", err)
 		}
 		path = d.directory.file(firstStore)
-	} else if err := errors.Join(d.directory.clearBootstrap(), d.directory.clearStores(path)); err != nil {
+	} else if err := d.directory.clearBootstrap(); err != nil {
+		return err // the file that names the store may not be durable, so the other stores must stay
+	} else if err := d.directory.clearStores(path); err != nil {
 		return err
 	}
 	for _, dir := range []string{d.directory.home, path, o.Log} {
