@@ -46,7 +46,8 @@ func (m *Member) prepare() (*raft.Node, error) {
 			return nil, fmt.Errorf("--audit-log: %w", err)
 		}
 	}
-	m.users.Replayed = d.Recovered.Prev.Index + uint64(len(d.Recovered.Entries))
+	last := d.Log.Last()
+	m.users.Replayed.Index, m.users.Replayed.Term = last.Index, last.Term
 	m.passwords = password.New(password.Options{Cost: int(c.BcryptCost)})
 	m.look()
 	node, err := m.newNode()

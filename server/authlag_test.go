@@ -421,8 +421,8 @@ func TestLaggingMember_DropsWaitingCallsAtTheirDeadline(t *testing.T) {
 }
 
 // An administrator gets a new password, because a thief has a token. The change is acknowledged. A
-// member that has not applied the change yet does not let that token administer users. When such a
-// request is applied, only the name of its user is checked.
+// member that has not applied the change yet does not let that token administer users, revoke
+// leases or watch. Later checks of such calls look only at the name of the user.
 func TestLaggingMember_RefusesTheOldTokenOfAnAdministrator(t *testing.T) {
 	t.Parallel() // it waits, mostly
 	members, leader, follower, c := lagging(t)
@@ -431,11 +431,17 @@ func TestLaggingMember_RefusesTheOldTokenOfAnAdministrator(t *testing.T) {
 	root := there.enable()
 	thief := there.login("admin", "pw")
 	thief.conn = dial(t, members[follower])
+	lease := must[pb.LeaseGrantResponse](root, "Lease/LeaseGrant", &pb.LeaseGrantRequest{TTL: 600})
 	require.NoError(t, thief.put("k", "v"), "this member knows the token")
 
 	c.to.Store(members[follower].state.Data.Identity.MemberID)
 	must[pb.AuthUserChangePasswordResponse](root, "Auth/UserChangePassword", &pb.AuthUserChangePasswordRequest{Name: "admin", Password: "new"})
 	requests := map[string]func() error{
+		"Watch": thief.tryWatch,
+		"LeaseRevoke": func() error {
+			_, err := ask[pb.LeaseRevokeResponse](thief, "Lease/LeaseRevoke", &pb.LeaseRevokeRequest{ID: lease.ID})
+			return err
+		},
 		"UserAdd": func() error {
 			_, err := ask[pb.AuthUserAddResponse](thief, "Auth/UserAdd", &pb.AuthUserAddRequest{Name: "eve", Password: "x"})
 			return err

@@ -46,6 +46,9 @@ type Credential struct {
 	audited *auditedCall
 }
 
+// HasToken reports whether the call has a token, valid or not.
+func (c Credential) HasToken() bool { return c.token != "" }
+
 // CredentialOf reads the credential of a call. The official client sends its token in the
 // header "token", others in "authorization". Calls through the JSON gateway have no client
 // certificate of their own.

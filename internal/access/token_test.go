@@ -11,6 +11,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/auth/token"
+	"etcd.alt/internal/machine"
 	"etcd.alt/internal/store"
 )
 
@@ -74,4 +75,30 @@ func TestJWT_OfAnotherIssuerWaitsForItsUser(t *testing.T) {
 	by, err := r.g.subjectOf(r.state.View(), bob, false)
 	require.NoError(t, err)
 	require.Equal(t, "bob", by.User)
+}
+
+// A restart ends simple tokens, although their logins are applied again. A leader of a later term may put new logins
+// at the same indexes.
+func TestOnLogins_SkipsOnlyReplayedLogins(t *testing.T) {
+	applied := &appliedLogins{}
+	u := NewUsers()
+	u.Tokens, u.Replayed.Index, u.Replayed.Term = applied, 600, 2
+	u.OnLogins([]machine.Login{
+		{User: "replayed", Index: 100, Term: 2},
+		{User: "replacing", Index: 105, Term: 3},
+		{User: "later", Index: 601, Term: 2},
+	})
+	require.Equal(t, []string{"replacing", "later"}, applied.users)
+}
+
+// appliedLogins is a token.Provider that records the users of applied logins.
+type appliedLogins struct {
+	token.Provider
+	users []string
+}
+
+func (a *appliedLogins) Applied(logins []token.Login) {
+	for _, l := range logins {
+		a.users = append(a.users, l.User)
+	}
 }

@@ -18,10 +18,10 @@ type Users struct {
 	// now is the newest auth state. It is set before that state is published, so that no watch
 	// begins with older permissions.
 	now atomic.Pointer[auth.View]
-	// Replayed is the index of the last entry that the log had when the member started. It is set
-	// before any entry is applied. Logins up to that entry belong to calls that ended with the
-	// previous process.
-	Replayed uint64
+	// Replayed is the last entry that the log had when the member started. It is set before any
+	// entry is applied. Logins up to that entry belong to calls that ended with the previous
+	// process. A later leader may replace the end of that log, so the index alone does not decide.
+	Replayed struct{ Index, Term uint64 }
 
 	mu struct {
 		sync.Mutex
@@ -61,7 +61,7 @@ func (u *Users) OnAuthChange(v *auth.View) {
 func (u *Users) OnLogins(logins []machine.Login) {
 	all := make([]token.Login, 0, len(logins))
 	for _, l := range logins {
-		if l.Index > u.Replayed {
+		if l.Index > u.Replayed.Index || l.Term > u.Replayed.Term {
 			all = append(all, TokenLogin(&l))
 		}
 	}

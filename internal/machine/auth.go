@@ -16,14 +16,14 @@ type Login struct {
 	// of the login.
 	Hash     []byte
 	Revision uint64
-	// Token is the proposed draft of the token, and Index the index of the entry.
-	Token string
-	Index uint64
+	// Token is the proposed draft of the token. Index and Term are those of the entry.
+	Token       string
+	Index, Term uint64
 }
 
 // logIn records a login. The proposing member has verified the password. That member uses Login.Hash to check that
 // the password has not changed since.
-func (m *Machine) logIn(r *etcdserverpb.InternalAuthenticateRequest, index uint64, res *Result) error {
+func (m *Machine) logIn(r *etcdserverpb.InternalAuthenticateRequest, index, term uint64, res *Result) error {
 	users := m.auth.View()
 	if !users.Enabled {
 		return errs.AuthNotEnabled
@@ -35,7 +35,7 @@ func (m *Machine) logIn(r *etcdserverpb.InternalAuthenticateRequest, index uint6
 	case u.NoPassword:
 		return errs.NoPasswordUser
 	}
-	l := Login{User: u.Name, Hash: u.Hash, Revision: users.Revision, Token: strings.Clone(r.SimpleToken), Index: index}
+	l := Login{User: u.Name, Hash: u.Hash, Revision: users.Revision, Token: strings.Clone(r.SimpleToken), Index: index, Term: term}
 	m.effects.Logins = append(m.effects.Logins, l)
 	res.Login = &l
 	return nil

@@ -278,7 +278,7 @@ func (m *Machine) applyRequest(e *raftpb.Entry, wanted func(uint64) bool) error 
 	}
 	m.results = append(m.results, Result{})
 	res := &m.results[len(m.results)-1]
-	err := m.apply(r, e.GetIndex(), room, res)
+	err := m.apply(r, e, room, res)
 	if err != nil {
 		var fatal *fatalError
 		if errors.As(err, &fatal) {
@@ -340,7 +340,7 @@ var errUnknownRequest = &fatalError{errors.New("a request of a kind that this ve
 // apply executes a request. Permissions, alarms and quota are checked before any change, in
 // this order. room limits the reads for the answer; it is nil if no client of this member waits
 // for one.
-func (m *Machine) apply(r *etcdserverpb.InternalRaftRequest, index uint64, room *mvcc.Room, res *Result) error {
+func (m *Machine) apply(r *etcdserverpb.InternalRaftRequest, e *raftpb.Entry, room *mvcc.Room, res *Result) error {
 	if err := m.forbidden(r); err != nil {
 		return err
 	}
@@ -383,7 +383,7 @@ func (m *Machine) apply(r *etcdserverpb.InternalRaftRequest, index uint64, room 
 		m.alarm(r.Alarm, res)
 		return nil
 	case r.Authenticate != nil:
-		return m.logIn(r.Authenticate, index, res)
+		return m.logIn(r.Authenticate, e.GetIndex(), e.GetTerm(), res)
 	}
 	return m.applyAuth(r)
 }

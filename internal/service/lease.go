@@ -60,7 +60,14 @@ func (s *Service) leaseRevoke(c *rpc.Call) {
 	if !decode(c, &r) {
 		return
 	}
-	s.beginRevoke(c, r.ID, false)
+	if !s.c.Machine.View().Auth.Enabled {
+		s.beginRevoke(c, r.ID, false)
+		return
+	}
+	// When the entry is applied, the auth revision is not compared for the role root, or for a lease without keys.
+	// So the token must be checked against all acknowledged changes here.
+	id := r.ID
+	s.afterBarrier(c, func() { s.beginRevoke(c, id, true) })
 }
 
 // beginRevoke does the same as beginPut for the revocation of a lease.

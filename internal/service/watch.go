@@ -206,6 +206,7 @@ type watchStream struct {
 	who         access.Credential
 	needsLeader bool
 	auth        *access.WatchAuth
+	caughtUp    bool // catchUp has succeeded; only the goroutine of the call uses it
 
 	once  sync.Once
 	ended chan struct{} // closed by End
@@ -273,12 +274,26 @@ func (ws *watchStream) handle(ctx context.Context, r *etcdserverpb.WatchRequest)
 	return nil
 }
 
+// catchUp waits for a barrier before the first watcher of a stream with a token. Watchers outlive their token. Without
+// the barrier, a member that lags could accept a token after the change of its password, and deliver events for ever.
+func (ws *watchStream) catchUp(ctx context.Context) error {
+	if ws.caughtUp || !ws.who.HasToken() {
+		return nil
+	}
+	err := ws.s.proposer.CatchUp(ctx)
+	ws.caughtUp = err == nil
+	return err
+}
+
 // create creates a watcher, or refuses it. Clients do not retry a refused watcher. So if the permission
 // check fails with Unavailable, create returns the error instead: the stream ends, and the client can resume
 // at another member.
 func (ws *watchStream) create(ctx context.Context, r *etcdserverpb.WatchCreateRequest) error {
 	var refused error
 	err := ws.s.access.RetryAfterBarrier(ctx, func() (err error) {
+		if err := ws.catchUp(ctx); err != nil {
+			return err
+		}
 		if _, err = ws.s.access.PermissionsAfterBarrier(ctx, ws.who); err != nil { // waits for a state that has the token
 			return err
 		}
