@@ -11,6 +11,7 @@ import (
 	"etcd.alt/internal/audit"
 	"etcd.alt/internal/auth/password"
 	"etcd.alt/internal/auth/token"
+	"etcd.alt/internal/pbwire"
 	"etcd.alt/internal/proposer"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
@@ -89,6 +90,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		OnConfChange:   m.peers.reconfigured,
 		OnBecomeLeader: m.leases.OnBecomeLeader,
 		Retained:       m.retained,
+		Unbounded:      pbwire.TouchesMany,
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),
 		RequestTicks:   int64((requestTimeout + 2*c.ElectionTimeout) / c.HeartbeatInterval),
 		RetryTicks:     int64(max(readRetry/c.HeartbeatInterval, 1)),

@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +19,7 @@ import (
 type gateFS struct {
 	vfs.FS
 	mu     sync.RWMutex  // held for writing while the gate is closed
+	suffix string        // of the files behind the gate
 	waited chan struct{} // of capacity 1; gets a value when a read waits
 }
 
@@ -28,8 +30,8 @@ type gateFile struct {
 
 func (fs *gateFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(name, opts...)
-	if err != nil {
-		return nil, err
+	if err != nil || !strings.HasSuffix(name, fs.suffix) {
+		return f, err
 	}
 	return &gateFile{f, fs}, nil
 }

@@ -49,7 +49,7 @@ const (
 	piledUp = 1000
 	spread  = 750
 
-	// If Look was not called for an election timeout, a renewal must first confirm the leadership. leastDoubt takes the
+	// If Ticked was not called for an election timeout, a renewal must first confirm the leadership. leastDoubt takes the
 	// place of an election timeout that is shorter.
 	leastDoubt = 500 * time.Millisecond
 
@@ -72,7 +72,7 @@ type Keeper struct {
 
 	revoking  int           // weight of the leases that are being revoked
 	slot      time.Duration // when the next checkpoint may be written
-	confirmed time.Duration // last confirmation of the leadership, or last timely Look
+	confirmed time.Duration // last confirmation of the leadership, or last timely tick
 }
 
 // tenure is the Keeper's record of a lease.
@@ -235,7 +235,7 @@ const (
 	Unknown Renewal = iota
 	// Ended: the lease has ended and is being revoked. The caller waits until it is gone.
 	Ended
-	// LeadershipUnconfirmed: Look was not called for so long that another member may lead. The
+	// LeadershipUnconfirmed: Ticked was not called for so long that another member may lead. The
 	// caller confirms the leadership, calls ConfirmLeader, and renews again.
 	LeadershipUnconfirmed
 	// Renewed: the lease has its full TTL again.
@@ -266,8 +266,16 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 	return ttl, Renewed, 0
 }
 
-// mayBeReplaced reports whether Look was not called for an election timeout, or for leastDoubt
-// if that is longer. Only ConfirmLeader clears that state: a later Look proves nothing.
+// Ticked records that raft has ticked and still leads. Raft steps down if it loses its majority, but only as long as
+// it ticks.
+func (k *Keeper) Ticked(now time.Duration) {
+	if !k.mayBeReplaced(now) {
+		k.ConfirmLeader(now)
+	}
+}
+
+// mayBeReplaced reports whether Ticked was not called for an election timeout, or for leastDoubt
+// if that is longer. Only ConfirmLeader clears that state: a later tick proves nothing.
 func (k *Keeper) mayBeReplaced(now time.Duration) bool {
 	return now-k.confirmed > max(k.pace.Extension, leastDoubt)
 }
@@ -315,9 +323,6 @@ type Due struct {
 //
 // The caller must propose the result before it calls the Keeper again, and only as long as this member leads in Term.
 func (k *Keeper) Look(now time.Duration, keys func(id int64) int) (due Due) {
-	if !k.mayBeReplaced(now) {
-		k.ConfirmLeader(now)
-	}
 	for range k.pace.Looks {
 		if len(k.queue) == 0 || k.queue[0].at > now {
 			return due

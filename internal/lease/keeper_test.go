@@ -331,11 +331,11 @@ func TestRenewal_ConfirmsLeadershipAfterAPause(t *testing.T) {
 	require.Less(t, left, time.Minute, "it is not renewed")
 	k.ConfirmLeader(time.Second + 1)
 	require.Equal(t, Renewed, renew(time.Second+1))
-	k.Look(2*time.Second, noKeys)
+	k.Ticked(2 * time.Second)
 	require.NotEqual(t, LeadershipUnconfirmed, renew(3*time.Second))
 	require.Equal(t, LeadershipUnconfirmed, renew(4*time.Second))
-	k.Look(4*time.Second, noKeys)
-	require.Equal(t, LeadershipUnconfirmed, renew(4*time.Second), "Look does not confirm the leadership")
+	k.Ticked(4 * time.Second)
+	require.Equal(t, LeadershipUnconfirmed, renew(4*time.Second), "a late tick does not confirm the leadership")
 	require.Equal(t, Ended, renew(2*time.Minute))
 }
 

@@ -17,6 +17,7 @@ type Clock struct {
 	mu  struct {
 		sync.Mutex
 		keeper *lease.Keeper
+		ticks  int64 // Replica.Ticks at the last search for expired leases
 		// ended has a channel for each expired lease that a client wants to renew. The channel is closed when the
 		// lease is gone, when revocations are blocked, or when this member no longer leads.
 		ended map[int64]chan struct{}

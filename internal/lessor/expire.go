@@ -54,6 +54,11 @@ func (l *Lessor) tick() (more bool) {
 	if k == nil {
 		return false
 	}
+	// This goroutine runs even while the raft loop hangs in a write. The status is then outdated.
+	if ticks := l.c.Replica.Ticks(); ticks != c.mu.ticks {
+		c.mu.ticks = ticks
+		k.Ticked(c.now())
+	}
 	if revocationBlocked(view) {
 		c.wakeLocked()
 		return false

@@ -88,6 +88,12 @@ func (s *appends) age(now time.Duration) time.Duration {
 	return now - s.since
 }
 
+// appendInStage passes tasks to the append goroutine.
+func (r *Core) appendInStage(tasks []*raft.Append) {
+	r.appends.handOver(tasks, r.c.Now())
+	r.stages.Append(tasks)
+}
+
 // appendInPlace writes and syncs tasks on the loop's own goroutine.
 func (r *Core) appendInPlace(tasks []*raft.Append, sync bool) error {
 	d, err := r.writeLog(tasks, sync)
@@ -112,6 +118,7 @@ func (r *Core) WriteLog(tasks []*raft.Append) {
 	for _, a := range tasks {
 		sync = sync || a.MustSync
 	}
+	r.release()
 	took, err := r.writeLog(tasks, sync)
 	r.inbox.putAppended(tasks, took, err)
 }
@@ -125,7 +132,6 @@ func (r *Core) writeLog(tasks []*raft.Append, sync bool) (took time.Duration, er
 		return 0, r.appendFailed
 	}
 	defer func() { r.appendFailed = err }()
-	r.release()
 	for _, a := range tasks {
 		if !a.MustSync {
 			continue // its HardState is parked
@@ -165,7 +171,7 @@ func (r *Core) writeParked() error {
 // stage.
 func (r *Core) release() {
 	index := r.releasable.Swap(0)
-	if index == 0 {
+	if index == 0 || r.appendFailed != nil {
 		return
 	}
 	if err := r.c.Log.Release(index); err != nil {

@@ -17,6 +17,13 @@ type outcome struct {
 	err     error
 }
 
+// unbounded reports whether one of the entries may take too long for the loop.
+func (r *Core) unbounded(entries []*raftpb.Entry) bool {
+	return r.c.Unbounded != nil && slices.ContainsFunc(entries, func(e *raftpb.Entry) bool {
+		return e.GetType() == raftpb.EntryNormal && r.c.Unbounded(e.GetData())
+	})
+}
+
 // ApplyEntries is the apply stage: it applies a task and reports to the inbox.
 func (r *Core) ApplyEntries(a *raft.Apply) { r.inbox.putApplied(finished{a, r.apply(a)}) }
 

@@ -41,6 +41,9 @@ type Config struct {
 	// Retained, if set, returns the last entry that may be deleted from the log on disk. Entries that the state
 	// needs are kept regardless. Retained is called on the loop's goroutine and must not block.
 	Retained func() uint64
+	// Unbounded, if set, reports whether the time to apply a request can grow with the size of the state. The apply
+	// stage applies such a request, so that the loop keeps sending heartbeats.
+	Unbounded func(request []byte) bool
 	// SlowAppend is how long an append may take before a leader transfers its leadership; 0
 	// disables that.
 	SlowAppend time.Duration
@@ -81,7 +84,7 @@ type State interface {
 	// readers, completely or not at all. Only Checkpoint, Discard and Drop may run at the same
 	// time. An error means that this member cannot continue.
 	Install(*raftpb.SnapshotMetadata) error
-	// Drop deletes the state of a snapshot that raft does not want. It does not wait for the disk.
+	// Drop deletes the state of a snapshot that raft does not want, if there is one. It does not wait for the disk.
 	Drop(*raftpb.SnapshotMetadata)
 }
 

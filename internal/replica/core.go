@@ -23,6 +23,7 @@ type Core struct {
 	status  atomic.Pointer[Status]
 	alone   atomic.Bool
 	gap     atomic.Int64 // entries committed and not yet applied
+	ticks   atomic.Int64 // a copy of now
 	serving chan struct{}
 
 	// The owner uses the fields from here on.
@@ -139,8 +140,7 @@ func (r *Core) work() (bool, error) {
 	// removed member may then be gone for ever, and possibly no other member knows of the commit.
 	handOver := len(tasks) > 0 && (r.appends.running > 0 || sync && (!r.stages.InPlace() || r.appends.lastSync > slowSync || len(out.Applies) > 0))
 	if handOver {
-		r.appends.handOver(tasks, r.c.Now())
-		r.stages.Append(tasks)
+		r.appendInStage(tasks)
 	}
 	for _, a := range out.Applies {
 		if r.appends.changing > 0 {
@@ -148,7 +148,7 @@ func (r *Core) work() (bool, error) {
 			r.waiting = append(r.waiting, a)
 			continue
 		}
-		if !r.stages.InPlace() || r.applying > 0 || r.c.State.Busy() {
+		if !r.stages.InPlace() || r.applying > 0 || r.c.State.Busy() || r.unbounded(a.Entries) {
 			r.applying++
 			r.stages.Apply(a)
 			continue
@@ -285,6 +285,7 @@ func (r *Core) tick() error {
 	r.now++
 	r.offerAt = true
 	r.c.Node.Tick()
+	r.ticks.Store(r.now)
 	r.calls.expire(r.now, r.timedOut)
 	for _, p := range r.inbox.expired(r.now) {
 		p.caller.Done(nil, r.timedOut(p.deadline))

@@ -135,6 +135,9 @@ func (r *Replica) Tick() { r.core.Tick() }
 // Status calls Core.Status.
 func (r *Replica) Status() Status { return r.core.Status() }
 
+// Ticks calls Core.Ticks.
+func (r *Replica) Ticks() int64 { return r.core.Ticks() }
+
 // Serving calls Core.Serving.
 func (r *Replica) Serving() <-chan struct{} { return r.core.Serving() }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/wal"
@@ -33,7 +32,10 @@ func (r *Core) untilSnapshot(tasks []*raft.Append) []*raft.Append {
 // newer.
 func (r *Core) dropUnwanted() {
 	for _, m := range r.offered {
-		if !slices.ContainsFunc(r.install.tasks, func(a *raft.Append) bool { return a.Snapshot != nil && proto.Equal(a.Snapshot, m) }) {
+		installs := func(a *raft.Append) bool {
+			return a.Snapshot != nil && a.Snapshot.GetIndex() == m.GetIndex() && a.Snapshot.GetTerm() == m.GetTerm()
+		}
+		if !slices.ContainsFunc(r.install.tasks, installs) {
 			r.c.State.Drop(m)
 		}
 	}
@@ -102,6 +104,7 @@ func (r *Core) installed() error {
 	if err := r.c.Node.Appended(tasks[0]); err != nil {
 		return err
 	}
+	r.c.State.Drop(tasks[0].Snapshot) // it may have been received again during the install
 	r.c.Logger.Info("installed snapshot", zap.Uint64("index", tasks[0].Snapshot.GetIndex()))
 	if rest, sync := r.appends.gather(r.untilSnapshot(tasks[1:])); len(rest) > 0 {
 		if err := r.appendInPlace(rest, sync); err != nil {

@@ -31,6 +31,10 @@ func (s *Status) equal(o *Status) bool {
 // Status returns the last published status.
 func (r *Core) Status() Status { return *r.status.Load() }
 
+// Ticks returns the number of ticks that the loop has processed. While the number does not grow, Status may be
+// outdated.
+func (r *Core) Ticks() int64 { return r.ticks.Load() }
+
 // CanReadLocally reports whether reads need no barrier at present; see raft.Node.CanReadLocally.
 func (r *Core) CanReadLocally() bool { return r.alone.Load() }
 

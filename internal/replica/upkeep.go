@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"etcd.alt/internal/raft"
 	"etcd.alt/internal/wal"
 )
 
@@ -64,11 +65,14 @@ func (r *Core) upkeep() error {
 		// The state may have entries that are durable but not published yet.
 		durable = min(durable, applied, r.c.Retained())
 	}
-	r.releasable.Store(r.c.Node.Releasable(durable))
+	releasable := r.c.Node.Releasable(durable)
+	r.releasable.Store(releasable)
 	if r.appends.running == 0 {
-		r.release()
 		if err := r.writeParked(); err != nil {
 			return err
+		}
+		if r.c.Log.NeedsRelease(releasable) {
+			r.appendInStage([]*raft.Append{{}}) // the stage releases segments before any task, even an empty one
 		}
 	}
 	if r.prepareFailed.Swap(false) {

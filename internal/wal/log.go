@@ -408,16 +408,25 @@ func (l *Log) Release(index uint64) error {
 	if l.opts.littleSpace() {
 		l.spare.deleteRetired(l.opts)
 	}
-	if l.now.installing || l.durable.installing {
-		return nil // the record, or the one that ends it, would be lost
-	}
-	index = min(index, l.durable.hard.commit)
-	for len(l.segments) > 1 && l.segments[1].prev.Index <= index {
+	for l.oldestEndsBy(index) {
 		if err := l.retireOldest(); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// NeedsRelease reports whether Release would rename or delete a file. It does not wait for the disk.
+func (l *Log) NeedsRelease(index uint64) bool {
+	return l.failed == nil && (l.oldestEndsBy(index) || l.opts.littleSpace() && l.spare.hasRetired())
+}
+
+// oldestEndsBy reports whether the oldest segment may be released, given that entries ≤ index are not needed.
+func (l *Log) oldestEndsBy(index uint64) bool {
+	if l.now.installing || l.durable.installing {
+		return false // the record, or the one that ends it, would be lost
+	}
+	return len(l.segments) > 1 && l.segments[1].prev.Index <= min(index, l.durable.hard.commit)
 }
 
 // Reset discards all entries. The log then continues after start. It is the last step of a snapshot

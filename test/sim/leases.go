@@ -65,6 +65,7 @@ func (h *host) lookAtLeases() {
 		return
 	}
 	view := h.machine.View().Leases
+	k.Ticked(h.c.clock.now)
 	due := k.Look(h.c.clock.now, func(id int64) int { return view.CountKeys(id, 100) })
 	for _, id := range due.Revoke {
 		h.endLease(id)

@@ -1,0 +1,70 @@
+package pbwire
+
+import (
+	"errors"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// The fields that TouchesMany follows.
+const (
+	fieldRequestRange  protowire.Number = 3 // of an InternalRaftRequest
+	fieldRequestDelete protowire.Number = 5
+	fieldRequestTxn    protowire.Number = 6
+	fieldRequestRevoke protowire.Number = 9
+
+	fieldCompare protowire.Number = 1 // of a TxnRequest
+
+	fieldOpRange  protowire.Number = 1 // of a RequestOp
+	fieldOpDelete protowire.Number = 3
+
+	fieldRangeEnd   protowire.Number = 2 // of a RangeRequest and a DeleteRangeRequest
+	fieldCompareEnd protowire.Number = 64
+)
+
+// errMany ends the walk of TouchesMany.
+var errMany = errors.New("pbwire: the request may touch many keys")
+
+// TouchesMany reports whether an encoded InternalRaftRequest may read or delete more keys than it names. That holds
+// for a revocation, and for a request with a range end. TouchesMany also returns true for a nested transaction, and
+// for a request that it cannot parse. It allocates nothing.
+func TouchesMany(request []byte) bool {
+	err := eachField(request, func(field protowire.Number, value []byte) error {
+		switch field {
+		case fieldRequestRange, fieldRequestDelete:
+			return refuseField(value, fieldRangeEnd)
+		case fieldRequestTxn:
+			return eachField(value, refuseManyInTxn)
+		case fieldRequestRevoke:
+			return errMany
+		}
+		return nil
+	})
+	return err != nil
+}
+
+// refuseManyInTxn returns errMany if a field of a TxnRequest may touch many keys.
+func refuseManyInTxn(field protowire.Number, value []byte) error {
+	if field == fieldCompare {
+		return refuseField(value, fieldCompareEnd)
+	}
+	return eachField(value, func(field protowire.Number, op []byte) error {
+		switch field {
+		case fieldOpRange, fieldOpDelete:
+			return refuseField(op, fieldRangeEnd)
+		case fieldTxn:
+			return errMany
+		}
+		return nil
+	})
+}
+
+// refuseField returns errMany if a message has a length-delimited field with this number.
+func refuseField(message []byte, number protowire.Number) error {
+	return eachField(message, func(field protowire.Number, _ []byte) error {
+		if field == number {
+			return errMany
+		}
+		return nil
+	})
+}

@@ -1,0 +1,117 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"etcd.alt/internal/raft"
+	"etcd.alt/internal/wal"
+)
+
+// stepped is a Core of member 1 with a leader 2. Its stages run only when the test runs them, and its state makes
+// each entry durable at once.
+type stepped struct {
+	State   // methods that the tests do not reach
+	t       *testing.T
+	core    *Core
+	fs      vfs.FS
+	waiting []func() // tasks of the stages
+	applied uint64
+	dropped []uint64 // indexes of snapshots
+}
+
+func newStepped(t *testing.T) *stepped {
+	f := &stepped{t: t, fs: vfs.NewMem()}
+	log, err := wal.Create(wal.Options{FS: f.fs, Dir: "log", ClusterID: 1, MemberID: 1, SegmentBytes: 16 << 10}, wal.Position{}, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, log.Close()) })
+	node, err := raft.New(raft.Config{ID: 1, ElectionTicks: 10, HeartbeatTicks: 1, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}})
+	require.NoError(t, err)
+	f.core = NewCore(Config{
+		Node: node, Log: log, State: (*steppedState)(f), OnAnswered: func() {}, Now: func() time.Duration { return 0 },
+		Send: func([]*raftpb.Message) {}, RequestTicks: 50, RetryTicks: 5,
+	}, (*steppedStages)(f))
+	return f
+}
+
+// receive gives the Core a message of the leader.
+func (f *stepped) receive(m *raftpb.Message) {
+	m.From, m.To, m.Term = proto.Uint64(2), proto.Uint64(1), proto.Uint64(1)
+	require.NoError(f.t, f.core.Receive(m))
+	require.NoError(f.t, f.core.Turn())
+}
+
+// runStages runs the tasks of the stages until there are no more.
+func (f *stepped) runStages() {
+	for len(f.waiting) > 0 {
+		task := f.waiting[0]
+		f.waiting = f.waiting[1:]
+		task()
+		require.NoError(f.t, f.core.Turn())
+	}
+}
+
+func (f *stepped) files() []string {
+	names, err := f.fs.List("log")
+	require.NoError(f.t, err)
+	return names
+}
+
+type steppedStages stepped
+
+func (s *steppedStages) later(task func())           { s.waiting = append(s.waiting, task) }
+func (s *steppedStages) InPlace() bool               { return true }
+func (s *steppedStages) Append(tasks []*raft.Append) { s.later(func() { s.core.WriteLog(tasks) }) }
+func (s *steppedStages) Apply(task *raft.Apply)      { s.later(func() { s.core.ApplyEntries(task) }) }
+func (s *steppedStages) Install(task *raft.Append)   { s.later(func() { s.core.InstallSnapshot(task) }) }
+func (s *steppedStages) Prepare()                    {}
+func (s *steppedStages) Checkpoint()                 {}
+
+type steppedState stepped
+
+func (s *steppedState) Apply(entries []*raftpb.Entry, _ func(uint64) bool, _ func(uint64, any, error)) ([]*raftpb.ConfChange, *raftpb.ConfState, error) {
+	s.applied = entries[len(entries)-1].GetIndex()
+	return nil, nil, nil
+}
+func (s *steppedState) Durable() uint64                        { return s.applied }
+func (s *steppedState) Busy() bool                             { return false }
+func (s *steppedState) Sweep() (bool, error)                   { return false, nil }
+func (s *steppedState) Install(*raftpb.SnapshotMetadata) error { return nil }
+func (s *steppedState) Drop(m *raftpb.SnapshotMetadata)        { s.dropped = append(s.dropped, m.GetIndex()) }
+
+// The deletion of a segment can take longer than a heartbeat may wait.
+func TestUpkeep_LeavesOldSegmentsToTheAppendStage(t *testing.T) {
+	f := newStepped(t)
+	for index := uint64(1); index <= 10; index++ {
+		f.receive(&raftpb.Message{
+			Type: raftpb.MsgApp.Enum(), Index: proto.Uint64(index - 1), LogTerm: proto.Uint64(min(index-1, 1)), Commit: proto.Uint64(index),
+			Entries: []*raftpb.Entry{entryOf(1, index, make([]byte, 10<<10))},
+		})
+		f.runStages()
+	}
+	before := f.files()
+	f.core.Tick()
+	require.NoError(t, f.core.Turn())
+	require.ElementsMatch(t, before, f.files())
+	f.runStages()
+	require.Less(t, len(f.files()), len(before))
+}
+
+// The leader has got no answer, and sends the snapshot again while it is installed. The second state must not stay
+// on the disk: a member keeps only two of them, and then refuses all snapshots.
+func TestInstall_DropsASnapshotThatCameAgain(t *testing.T) {
+	f := newStepped(t)
+	for range 2 {
+		f.receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+			Index: proto.Uint64(9), Term: proto.Uint64(1), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}},
+		}}})
+	}
+	require.Empty(t, f.dropped, "the install may not have taken its state yet")
+	f.runStages()
+	require.Equal(t, []uint64{9}, f.dropped)
+}
