@@ -226,7 +226,7 @@ func TestTLSFiles_FollowTheFiles(t *testing.T) {
 		server.Store(config)
 	}
 	serve(old)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	f := startFakeOn(t, l, put(1), grpc.Creds(credentials.NewTLS(&tls.Config{
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return server.Load(), nil },

@@ -14,6 +14,7 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
 	"etcd.alt/server"
+	"etcd.alt/test/member"
 )
 
 // open starts a member and returns its client.
@@ -23,8 +24,8 @@ func open(t *testing.T) (*client.Client, context.Context) {
 	t.Cleanup(cancel)
 	c := server.Default()
 	c.DataDir = filepath.Join(t.TempDir(), "data")
-	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
-	c.ListenPeerURLs = c.ListenClientURLs
+	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
+	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
 	c.UnsafeNoFsync = true
 	c.BcryptCost = 4
 	m, err := server.Start(ctx, c, zap.NewNop())

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/test/member"
 )
 
 // calls has a call for each method that a Client uses.
@@ -239,7 +240,7 @@ func goAway(last func(stream uint32) uint32) refusal {
 // seen returns the number of requests.
 func rawServer(t *testing.T, refuse refusal) (address string, seen func() int) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	var count atomic.Int32
 	done := make(chan struct{})

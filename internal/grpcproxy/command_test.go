@@ -29,7 +29,7 @@ func runCommand(t *testing.T, args ...string) string {
 	ctx, stop := context.WithCancel(t.Context())
 	ready := make(chan net.Addr, 1)
 	cmd := Command(func(bool) (*zap.Logger, error) { return zap.NewNop(), nil }, func(at net.Addr) { ready <- at })
-	cmd.SetArgs(append([]string{"start", "--listen-addr", "127.0.0.1:0"}, args...))
+	cmd.SetArgs(append([]string{"start", "--listen-addr", member.FreeAddress(t)}, args...))
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.ExecuteContext(ctx) }()
 	select {
@@ -157,7 +157,7 @@ func TestSettings_RefusesWhatCannotWorkTogether(t *testing.T) {
 	} {
 		cmd := Command(func(bool) (*zap.Logger, error) { return zap.NewNop(), nil }, func(net.Addr) {})
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
-		cmd.SetArgs(append([]string{"start", "--listen-addr", "127.0.0.1:0"}, tc.args...))
+		cmd.SetArgs(append([]string{"start", "--listen-addr", member.FreeAddress(t)}, tc.args...))
 		require.EqualError(t, cmd.ExecuteContext(t.Context()), tc.want)
 	}
 }

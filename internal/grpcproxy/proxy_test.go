@@ -29,6 +29,7 @@ import (
 	"etcd.alt/client"
 	"etcd.alt/client/concurrency"
 	"etcd.alt/internal/caller"
+	"etcd.alt/test/member"
 )
 
 func TestProxy_PassesAllKindsOfCallsOn(t *testing.T) {
@@ -334,7 +335,7 @@ func TestWeb(t *testing.T) {
 // fakeMember answers all calls with handle.
 func fakeMember(t *testing.T, handle func(grpc.ServerStream) error) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	s := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error { return handle(stream) }))
 	done := make(chan struct{})

@@ -53,7 +53,7 @@ func startMember(t testing.TB, change ...func(*server.Config)) string {
 	c.DataDir = filepath.Join(t.TempDir(), "data")
 	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
 	c.AdvertiseClientURLs = c.ListenClientURLs
-	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
+	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
 	c.UnsafeNoFsync = true
 	c.BcryptCost = 4
 	for _, f := range change {
@@ -81,7 +81,7 @@ func startProxy(t testing.TB, endpoint string, change ...func(*Config)) (*Proxy,
 	}
 	p, err := New(config)
 	require.NoError(t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	served := make(chan error, 1)
 	go func() { served <- p.Serve(l) }()

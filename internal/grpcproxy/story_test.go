@@ -18,6 +18,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
+	"etcd.alt/test/member"
 )
 
 // cable forwards connections to an address until they are cut.
@@ -32,7 +33,7 @@ type cable struct {
 
 func newCable(t *testing.T, to string) *cable {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	w := &cable{Listener: l, to: to}
 	go func() {
