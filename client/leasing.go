@@ -249,7 +249,7 @@ func (l *leasing) take(ctx context.Context, id LeaseID, events []*Event) {
 			l.drop(key, e.Kv.ModRevision)
 		case LeaseID(e.Kv.Lease) == id && string(e.Kv.Value) == revokeValue:
 			l.drop(key, e.Kv.ModRevision)
-			l.c.tasks.Go(func() { _ = l.giveUp(ctx, e.Kv) }) // after an error, the leasing key may remain
+			l.c.tasks.Go(func() { l.routineGiveUp(ctx, e.Kv) })
 		}
 	}
 }
@@ -285,6 +285,23 @@ func (l *leasing) giveUp(ctx context.Context, kv *KeyValue) error {
 		Success: []*etcdserverpb.RequestOp{{Request: &etcdserverpb.RequestOp_RequestDeleteRange{RequestDeleteRange: &etcdserverpb.DeleteRangeRequest{Key: kv.Key}}}},
 	})
 	return err
+}
+
+// routineGiveUp retries giveUp until it succeeds or ctx ends. A writer blocks as long as the leasing key exists, and
+// does not repeat its revoke request.
+func (l *leasing) routineGiveUp(ctx context.Context, kv *KeyValue) {
+	for pause := firstPause; ; pause = min(2*pause, lastPause) {
+		err := l.giveUp(ctx, kv)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		l.c.logger.Warn("failed to delete a leasing key", zap.Error(err), zap.Duration("pause", pause))
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // guarded executes an idempotent transaction, which is retried like a read.

@@ -5,6 +5,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/status"
+
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 )
 
@@ -43,4 +47,47 @@ func TestLeasing_AMemberThatIsCutOff(t *testing.T) {
 			t.Fatal("the lease was kept")
 		}
 	})
+}
+
+// A writer blocks until the owner deletes the leasing key, so the owner must retry a deletion that the member refuses.
+func TestLeasing_RetriesARefusedDeletion(t *testing.T) {
+	for name, c := range map[string]struct{ refusals, least, most int }{
+		"until it succeeds": {3, 4, 4},
+		"until release":     {1000, 5, 15},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := startNear(t, refusesDeletions(c.refusals))
+				_, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
+				time.Sleep(5 * time.Second)
+				release()
+				time.Sleep(time.Minute)
+				require.GreaterOrEqual(t, f.count(methodGuardedTxn), c.least)
+				require.LessOrEqual(t, f.count(methodGuardedTxn), c.most)
+			})
+		})
+	}
+}
+
+// refusesDeletions returns a handler that sends a writer's revoke request, and refuses the first n transactions.
+func refusesDeletions(n int) func(*received) error {
+	return func(c *received) error {
+		switch c.method {
+		case methodLeaseGrant.path:
+			return c.stream.SendMsg(&LeaseGrantResponse{Header: header(10), ID: 1, TTL: 60})
+		case methodLeaseRevoke.path:
+			return c.stream.SendMsg(&LeaseRevokeResponse{})
+		case methodGuardedTxn.path:
+			if c.nth <= n {
+				return status.Error(errs.Status(errs.TooManyRequests))
+			}
+			return c.stream.SendMsg(&TxnResponse{Header: header(13), Succeeded: true})
+		}
+		c.request(&etcdserverpb.WatchRequest{})
+		kv := &KeyValue{Key: []byte("leases/k"), Value: []byte(revokeValue), Lease: 1, CreateRevision: 11, ModRevision: 12}
+		must(c.stream.SendMsg(&etcdserverpb.WatchResponse{Header: header(10), Created: true}))
+		must(c.stream.SendMsg(&etcdserverpb.WatchResponse{Header: header(12), Events: []*Event{{Kv: kv}}}))
+		<-c.ctx.Done()
+		return c.ctx.Err()
+	}
 }
