@@ -134,7 +134,7 @@ func (w *watcher) receive(r *response) (ended bool, err error) {
 }
 
 // takeLocked passes a response of a watcher's own stream to the client. It returns false if the client's stream has no
-// room.
+// room for the response's events.
 func (g *group) takeLocked(w *watcher, r *response) bool {
 	switch {
 	case w.gone:
@@ -148,7 +148,7 @@ func (g *group) takeLocked(w *watcher, r *response) bool {
 		g.announceLocked(w, r.header)
 	case len(r.events) == 0:
 		if w.notify {
-			g.pushLocked(w.stream, w.id, r)
+			g.notifyLocked(w, r)
 		}
 	default:
 		room := budget

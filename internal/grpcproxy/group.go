@@ -191,10 +191,15 @@ func (g *group) headerLocked() header {
 	return h
 }
 
-// pushLocked sends a response regardless of the stream's backlog. It is for responses without events: answers to the
-// client's requests, cancellations and progress notifications.
+// pushLocked sends a response regardless of the stream's backlog. It is for responses whose number the client's requests
+// bound: answers and cancellations.
 func (g *group) pushLocked(cs *clientStream, id int64, r *response) {
 	g.offerLocked(cs, id, r.body(), 1<<62)
+}
+
+// notifyLocked sends a periodic progress notification. If the stream has no room, the notification is skipped.
+func (g *group) notifyLocked(w *watcher, r *response) {
+	g.offerLocked(w.stream, w.id, r.body(), budget)
 }
 
 // offerLocked queues a response if the stream has room within budget (see rpc.Stream.Offer), and reports success.

@@ -251,7 +251,7 @@ func (g *group) receive(r *response) error {
 		sh.reached = max(sh.reached, r.header.revision)
 		for _, w := range sh.watchers {
 			if w.notify && w.next <= r.header.revision+1 {
-				g.pushLocked(w.stream, w.id, r)
+				g.notifyLocked(w, r)
 			}
 		}
 	default:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -361,4 +362,41 @@ func TestWatch_AMemberThatLagsIsAskedNowAndThen(t *testing.T) {
 	time.Sleep(3 * progressAgain)
 	asked := r.atMember(`grpc_server_msg_received_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}`)
 	require.Less(t, asked, 7+int(time.Since(began)/progressAgain))
+}
+
+func TestWatch_SkipsProgressNotificationsWithoutRoom(t *testing.T) {
+	const notifications, window = 30_000, 64 << 10
+	notifies := func(s grpc.ServerStream) error {
+		r := &etcdserverpb.WatchRequest{}
+		if err := s.RecvMsg(r); err != nil {
+			return err
+		}
+		for i := int64(0); i <= notifications; i++ {
+			if err := s.SendMsg(&etcdserverpb.WatchResponse{
+				Header:  &etcdserverpb.ResponseHeader{ClusterId: 1 << 63, MemberId: 1 << 63, Revision: i + 1},
+				WatchId: r.GetCreateRequest().GetWatchId(), Created: i == 0, Canceled: i == notifications,
+			}); err != nil {
+				return err
+			}
+		}
+		return hangs(s)
+	}
+	for name, start := range map[string]int64{"shared": 0, "catching up": 1} {
+		t.Run(name, func(t *testing.T) {
+			p, address := startProxy(t, fakeMember(t, notifies))
+			conn, err := grpc.NewClient("passthrough:///"+address,
+				grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(window))
+			require.NoError(t, err)
+			defer conn.Close()
+			s := (&rig{t: t, ctx: t.Context(), conn: conn}).watch("")
+			s.create(&etcdserverpb.WatchCreateRequest{Key: []byte("k"), StartRevision: start, ProgressNotify: true})
+			require.Eventually(t, func() bool { return p.seen.Load() > notifications }, time.Minute, 10*time.Millisecond)
+			queued := 0
+			for res := s.next(); !res.Canceled; res = s.next() {
+				queued += res.SizeVT()
+			}
+			require.Positive(t, queued)
+			require.LessOrEqual(t, queued, budget+window)
+		})
+	}
 }
