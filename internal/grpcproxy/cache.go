@@ -244,7 +244,7 @@ func (p *Proxy) rangeKeys(c *rpc.Call) {
 	}
 	p.counts.misses.Inc()
 	if p.config.Ordered {
-		p.askOrdered(c)
+		p.askOrdered(c, p.repeatRange)
 		return
 	}
 	keep := func(answer raw) { p.cache.store(q, asked, answer) }
@@ -254,25 +254,4 @@ func (p *Proxy) rangeKeys(c *rpc.Call) {
 			return answer, nil
 		})
 	}
-}
-
-// askOrdered serves a serializable range that must not be older than any answer that was given
-// before it. If the member lags behind, the range is repeated as a linearizable one.
-func (p *Proxy) askOrdered(c *rpc.Call) {
-	least := p.seen.Load()
-	p.ask(c, func(ctx context.Context, answer raw) (raw, error) {
-		if revisionOf(answer) >= least {
-			return answer, nil
-		}
-		var r etcdserverpb.RangeRequest
-		if err := r.UnmarshalVT(c.Payload()); err != nil {
-			return nil, err
-		}
-		r.Serializable = false
-		request, err := r.MarshalVT()
-		if err != nil {
-			return nil, err
-		}
-		return p.invoke(ctx, p.originOfCall(c).metadata, rangePath, request)
-	})
 }

@@ -78,6 +78,7 @@ func (rs *renewals) serve(ctx context.Context, s *rpc.Stream) error {
 			if err != nil {
 				return err
 			}
+			rs.p.sawRevision(revisionOf(answer))
 			if err := s.Send(answer); err != nil {
 				return err
 			}

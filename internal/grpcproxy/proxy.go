@@ -37,8 +37,9 @@ type Config struct {
 	MaxSendBytes, MaxRecvBytes int
 	// Namespace is put before the keys of all requests, and taken off those in answers.
 	Namespace string
-	// Ordered ensures that a serializable KV.Range never returns a lower revision than an earlier answer of the proxy.
-	// It does not apply to transactions or to KV.RangeStream.
+	// Ordered ensures that a serializable read never returns a lower revision than an earlier answer of the proxy.
+	// If the member lags, a KV.Range or a read-only KV.Txn is repeated as a linearizable one. A KV.RangeStream is always
+	// linearizable. An answer from the cache of Leased keeps the revision at which it was cached.
 	Ordered bool
 	// Leased, if set, is a client returned by client.Client.Leasing. The Range, Put, DeleteRange and Txn calls of
 	// clients without a token go through it.
@@ -213,6 +214,9 @@ const (
 	watchPath      = "/etcdserverpb.Watch/Watch"
 	keepAlivePath  = "/etcdserverpb.Lease/LeaseKeepAlive"
 )
+
+// rangeStreamPath is relayed, but its messages are changed for Config.Namespace and Config.Ordered.
+const rangeStreamPath = "/etcdserverpb.KV/RangeStream"
 
 // sawRevision records the revision of an answer.
 func (p *Proxy) sawRevision(revision int64) {

@@ -219,6 +219,9 @@ func (p *Proxy) passRequests(s *rpc.Stream, up grpc.ClientStream) error {
 		if errors.Is(err, io.EOF) {
 			return up.CloseSend()
 		}
+		if err == nil && p.config.Ordered && s.Path() == rangeStreamPath {
+			request, err = linearizableRange(request) // only the last part has the revision, too late for a retry
+		}
 		if err == nil {
 			request, err = p.inward(s.Path(), request)
 		}
@@ -240,6 +243,7 @@ func (p *Proxy) passAnswers(s *rpc.Stream, up grpc.ClientStream) error {
 			return nil
 		}
 		if err == nil {
+			p.sawRevision(revisionOfStreamed(s.Path(), answer))
 			answer, err = p.outward(s.Path(), answer)
 		}
 		if err != nil {

@@ -28,7 +28,7 @@ func (p *Proxy) inward(path string, request []byte) ([]byte, error) {
 		return request, nil
 	}
 	switch path {
-	case rangePath, "/etcdserverpb.KV/RangeStream":
+	case rangePath, rangeStreamPath:
 		return changed(request, &etcdserverpb.RangeRequest{}, s.toRange)
 	case "/etcdserverpb.KV/Put":
 		return changed(request, &etcdserverpb.PutRequest{}, s.toPut)
@@ -63,7 +63,7 @@ func (p *Proxy) outward(path string, answer raw) (raw, error) {
 	switch path {
 	case rangePath:
 		out, err = changed(answer, &etcdserverpb.RangeResponse{}, s.fromRange)
-	case "/etcdserverpb.KV/RangeStream":
+	case rangeStreamPath:
 		out, err = changed(answer, &etcdserverpb.RangeStreamResponse{}, func(r *etcdserverpb.RangeStreamResponse) { s.fromRange(r.RangeResponse) })
 	case "/etcdserverpb.KV/Put":
 		out, err = changed(answer, &etcdserverpb.PutResponse{}, func(r *etcdserverpb.PutResponse) { s.strip(r.PrevKv) })

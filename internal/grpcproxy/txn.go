@@ -21,6 +21,8 @@ func (p *Proxy) txn(c *rpc.Call) {
 		c.Fail(errs.Status(err))
 	case err != nil:
 		c.Fail(codes.Internal, "grpc: error unmarshalling request: "+err.Error())
+	case p.config.Ordered && isSerializableTxn(c.Payload()):
+		p.askOrdered(c, p.repeatTxn)
 	default:
 		p.relay(c)
 	}
