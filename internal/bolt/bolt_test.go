@@ -226,3 +226,66 @@ func FuzzOpen(f *testing.F) {
 		})
 	})
 }
+
+// records returns a bucket of n keys with the given sizes.
+func records(n, keyBytes, valueBytes int) content {
+	keys, value := map[string]string{}, string(make([]byte, valueBytes))
+	for i := range n {
+		keys[fmt.Sprintf("%0*d", keyBytes, i)] = value
+	}
+	return content{"key": keys}
+}
+
+// The 248 records fill 124 leaves, one more than fit into a branch page.
+func TestWrite_LetsTheLibraryDeleteTheLastKey(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "db")
+	require.NoError(t, os.WriteFile(path, records(248, 17, 1500).file(t), 0o600))
+	db, err := bbolt.Open(path, 0o600, nil)
+	require.NoError(t, err)
+	defer db.Close()
+	require.NoError(t, db.Update(func(tx *bbolt.Tx) error {
+		return tx.Bucket([]byte("key")).Delete(fmt.Appendf(nil, "%017d", 247))
+	}))
+	require.NoError(t, db.View(func(tx *bbolt.Tx) error {
+		for err := range tx.Check() {
+			t.Error(err)
+		}
+		return nil
+	}))
+	file, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, records(247, 17, 1500), read(t, file))
+}
+
+// bbolt panics when it rebalances the only child of a branch page.
+func TestWrite_GivesEachBranchTwoChildren(t *testing.T) {
+	check := func(t *testing.T, c content) {
+		t.Helper()
+		file := c.file(t)
+		for at := firstPage * pageSize; at < len(file); at += pageSize * (1 + int(order.Uint32(file[at+12:]))) {
+			if order.Uint16(file[at+8:]) == branchPage {
+				require.GreaterOrEqual(t, int(order.Uint16(file[at+10:])), 2, "page %d, with %d keys", at/pageSize, len(c["key"]))
+			}
+		}
+		require.Equal(t, c, read(t, file))
+	}
+	for name, s := range map[string]struct{ most, keyBytes, valueBytes int }{
+		"123 children per page": {250, 17, 3000},
+		"4 children per page":   {130, 1000, 3000},
+		"2 children per page":   {70, 2000, 2000},
+		"keys above a page":     {70, 5000, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for n := range s.most {
+				check(t, records(n, s.keyBytes, s.valueBytes))
+			}
+		})
+	}
+	t.Run("tree of buckets", func(t *testing.T) {
+		c := content{}
+		for n := range 40 {
+			c[fmt.Sprintf("%02000d", n)] = map[string]string{}
+			check(t, c)
+		}
+	})
+}

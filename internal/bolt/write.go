@@ -119,6 +119,9 @@ func (b *Writer) fail(err error) {
 type tree struct {
 	levels []*level
 	last   []byte // the greatest key
+	// ending is true while end writes the last pages. A full branch page then overflows, because a new
+	// page would have only one child. bbolt panics when it rebalances such a child.
+	ending bool
 }
 
 // level is a page that is being filled. While planning, only its first item is kept.
@@ -164,7 +167,7 @@ func (b *Writer) addAt(t *tree, depth int, i item) {
 	if depth > 0 {
 		least = 2 // with one item per branch, a tree of long keys would gain levels forever
 	}
-	if l.count >= least && l.bytes+size > pageSize {
+	if !t.ending && l.count >= least && l.bytes+size > pageSize {
 		b.flush(t, depth)
 	}
 	if l.count == 0 || !b.Planning() {
@@ -203,6 +206,7 @@ func (b *Writer) end(t *tree) uint64 {
 		b.write(nil, pageHeaderBytes, false)
 		return root
 	}
+	t.ending = true
 	for depth := 0; ; depth++ {
 		l := t.levels[depth]
 		if l.pages == 0 { // the page is the only one of its level
