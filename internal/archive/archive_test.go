@@ -512,6 +512,63 @@ func TestRestore_FindsTheStateWhileTheDiskFailed(t *testing.T) {
 	require.Equal(t, time.Unix(1_000_060, 0), got.Time)
 }
 
+// The disk of the archive fails at 10:00, two puts follow at 10:30, and the member restarts at 12:00.
+func TestRestore_ReportsUnknownTimes(t *testing.T) {
+	for name, lost := range map[string]int{"the state has the puts": 0, "one put is applied again": 1, "both are applied again": 2} {
+		t.Run(name, func(t *testing.T) {
+			h, fs := newHistory(t), disk.New()
+			at := func(hour, minute int) time.Time { return time.Unix(int64(3600*hour+60*minute), 0) }
+			now := at(9, 0)
+			o := h.options(fs)
+			o.Now, o.Base = func() time.Time { return now }, h.snapshot
+			w := NewWriter(o, h.log, 1)
+			require.NoError(t, w.Write())
+			require.NoError(t, w.AddBase(nil))
+			now = at(10, 0)
+			w.Take(h.put(nil)) // revision 2
+			require.NoError(t, w.Write())
+			fs.Inject(func(disk.Op, string) error { return syscall.EIO })
+			now = at(10, 30)
+			w.Take(h.put(nil))
+			w.Take(h.put(nil))
+			require.Error(t, w.Write())
+			fs.Inject(nil)
+			w.Close()
+
+			now = at(12, 0)
+			applied := len(h.log) - lost
+			w = NewWriter(o, h.log, uint64(applied))
+			require.NoError(t, w.Write())
+			w.Take(h.log[applied:])
+			for _, hour := range []int{13, 15} { // the restart writes the tail again, and leaves no entry late
+				now = at(hour, 0)
+				w.Take(h.put(nil))
+				require.NoError(t, w.Write())
+				w.Close()
+				w = NewWriter(o, h.log, uint64(len(h.log)))
+				require.NoError(t, w.Write())
+			}
+			w.Close()
+
+			check := func(to Moment, revision int64, unknown *UnknownTimes) {
+				t.Helper()
+				got, err := Replay(fs, "archive", to, "scratch", func(_ *store.Store, v *machine.View) error {
+					require.Equal(t, revision, v.Keys.Revision, to)
+					return nil
+				})
+				require.NoError(t, err)
+				require.Equal(t, revision, got.Revision, to)
+				require.Equal(t, unknown, got.Unknown, to)
+			}
+			check(Moment{Time: at(9, 30)}, 1, nil)
+			check(Moment{Time: at(11, 0)}, 2, &UnknownTimes{From: at(10, 0), To: at(12, 0), Revision: 4})
+			check(Moment{Time: at(12, 0)}, 4, nil)
+			check(Moment{Time: at(14, 0)}, 5, nil)
+			check(Moment{Revision: 3}, 3, nil)
+		})
+	}
+}
+
 func TestRestore_FindsTheStateAtATime(t *testing.T) {
 	h, fs := newHistory(t), disk.New()
 	now := time.Unix(1_000_000, 0)

@@ -60,6 +60,16 @@ type Restored struct {
 	Unread string
 	// SetBack is true if the member's clock was set back, so that later states also match the requested time.
 	SetBack bool
+	// Unknown is set if the restored state may lack changes that were applied before the requested time.
+	Unknown *UnknownTimes
+}
+
+// UnknownTimes describes the entries directly after a restored state that were archived only after a restart
+// of the member. They were applied at unknown times between From and To.
+type UnknownTimes struct {
+	From, To time.Time
+	// Revision is the revision after these entries. It equals the restored revision if they change no key.
+	Revision int64
 }
 
 // GapError is returned for a moment that lies in a gap of the archive.
@@ -130,18 +140,22 @@ func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.St
 	if err != nil {
 		return r, err
 	}
-	p := replay{fs: fs, dir: dir, to: to, store: s, base: bases[at], isFirst: at == 0, nextBase: math.MaxUint64, last: bases[at].made}
+	p := replay{fs: fs, dir: dir, to: to, store: s, base: bases[at], isFirst: at == 0, nextBase: math.MaxUint64, last: bases[at].made, known: bases[at].made}
 	if at+1 < len(bases) {
 		p.nextBase = bases[at+1].index
 	}
 	if err = p.run(segments); err == nil {
 		err = use(s, p.machine.View())
 	}
-	if err = errors.Join(err, s.Close()); err != nil {
-		return r, err
+	if err == nil {
+		v := p.machine.View()
+		r = Restored{Revision: v.Keys.Revision, Index: v.Applied, Time: p.last, Unread: p.unread, SetBack: p.setBack}
+		r.Unknown = p.unknownTimes()
 	}
-	v := p.machine.View()
-	return Restored{v.Keys.Revision, v.Applied, p.last, p.unread, p.setBack}, nil
+	if err = errors.Join(err, s.Close()); err != nil {
+		return Restored{}, err
+	}
+	return r, nil
 }
 
 // replay applies the entries of an archive to a base.
@@ -160,6 +174,22 @@ type replay struct {
 	last     time.Time       // of the last entry
 	unread   string          // see Restored
 	setBack  bool
+	known    time.Time // of the last entry that is not late (see header.LateTo), or of the base
+	late     []segment // if run has stopped at a late entry: its file and the following ones
+	onlyLate bool      // run ignores the moment, and stops at the first entry that is not late
+}
+
+// unknownTimes returns nil unless run has stopped at a late entry. It applies the late entries to find
+// their revisions, so the store no longer has the state of the moment afterwards.
+func (p *replay) unknownTimes() *UnknownTimes {
+	if p.late == nil {
+		return nil
+	}
+	p.onlyLate = true
+	if err := p.run(p.late); err != nil {
+		_ = p.apply() // a gap or damage after the moment only shortens the reported range
+	}
+	return &UnknownTimes{From: p.known, To: p.last, Revision: p.machine.View().Keys.Revision}
 }
 
 // Bounds of the entries that are applied together.
@@ -265,14 +295,22 @@ func (p *replay) segment(s segment, later []segment) (done bool, err error) {
 		}
 		last := p.machine.View().Applied + uint64(len(p.waiting))
 		index := got.entry.GetIndex()
+		late := index <= r.LateTo
 		switch {
 		case index <= last:
 			continue
 		case index > last+1:
 			return false, &GapError{p.fs.PathJoin(p.dir, s.name), last + 1, index - 1, p.to, p.unread}
-		case p.to.Revision == 0 && got.at.After(p.to.Time):
+		case p.onlyLate && !late:
+			return true, p.apply()
+		case !p.onlyLate && p.to.Revision == 0 && got.at.After(p.to.Time):
+			if late {
+				p.late = append([]segment{s}, later...)
+			}
 			p.setBack = p.isSetBack(r, later)
 			return true, p.apply()
+		case !late:
+			p.known = got.at
 		}
 		p.unread = ""
 		// An entry raises the revision by one at most.

@@ -117,8 +117,8 @@ func (w *Writer) rewrite(a *inspected) error {
 		}
 	}
 	err := w.beginSegment(a.tail[0].entry.GetIndex(), a.header, b)
-	if a.Settings != w.o.Settings {
-		w.endSegment()
+	if a.Settings != w.o.Settings || a.tail[len(a.tail)-1].entry.GetIndex() < w.lateTo {
+		w.endSegment() // the next entries need another header
 	}
 	return err
 }
@@ -165,7 +165,7 @@ func (w *Writer) inspect() (*inspected, error) {
 		}
 		if a.tail == nil {
 			a.tail, err = r.tail()
-			a.header = header{r.Settings, r.AfterGap && oldest(a.tail) == s.first}
+			a.header = header{r.Settings, r.AfterGap && oldest(a.tail) == s.first, r.LateTo}
 		}
 		if err = errors.Join(err, r.close()); err != nil {
 			return nil, fmt.Errorf("%s: %w", s.name, err)

@@ -40,6 +40,9 @@ type header struct {
 	Settings
 	// AfterGap means that entries are missing before the first one.
 	AfterGap bool `json:"after-gap,omitempty"`
+	// LateTo is the index of the last late entry, or 0. A late entry was in the member's log at startup, so
+	// it may have been applied before the restart. Its recorded time is only an upper bound.
+	LateTo uint64 `json:"late-to,omitempty"`
 }
 
 func (h header) line() ([]byte, error) {
@@ -47,8 +50,7 @@ func (h header) line() ([]byte, error) {
 	return append(append([]byte(format), text...), '\n'), err
 }
 
-// record is an entry, and the time at which it was applied. Entries that NewWriter queues from the member's
-// log carry the startup time instead.
+// record is an entry, and the time at which it was applied. For the exception, see header.LateTo.
 type record struct {
 	at    time.Time
 	entry *raftpb.Entry

@@ -66,6 +66,9 @@ type Writer struct {
 	o     Options
 	owner ownership
 	last  atomic.Uint64 // the index of the newest entry in the archive
+	// lateTo is the last index of the member's log at startup; see header.LateTo. It includes the entries
+	// after the applied index, because a crash may have set the state back.
+	lateTo uint64
 
 	mu struct {
 		sync.Mutex
@@ -102,6 +105,9 @@ func NewWriter(o Options, log []*raftpb.Entry, applied uint64) *Writer {
 	}
 	w := &Writer{o: o, owner: ownership{fs: o.FS, dir: o.Dir, self: o.Owner, now: o.Now}, log: newChecksums(log), applied: applied}
 	w.owner.makeRoom = w.makeRoom
+	if len(log) > 0 {
+		w.lateTo = log[len(log)-1].GetIndex()
+	}
 	n := 0
 	for n < len(log) && log[n].GetIndex() <= applied {
 		n++
@@ -258,7 +264,11 @@ func (w *Writer) appendRun(records []record) error {
 // write appends records to the file of entries, or begins one with them.
 func (w *Writer) write(records []byte) error {
 	if w.segment == nil {
-		return w.beginSegment(w.next, header{w.o.Settings, w.afterGap}, records)
+		h := header{Settings: w.o.Settings, AfterGap: w.afterGap}
+		if w.next <= w.lateTo {
+			h.LateTo = w.lateTo
+		}
+		return w.beginSegment(w.next, h, records)
 	}
 	w.written += len(records)
 	if _, err := w.segment.Write(records); err != nil {

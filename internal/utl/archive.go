@@ -54,6 +54,13 @@ func (t *tool) fromArchive(r *restore) (path string, err error) {
 	if got.SetBack {
 		t.log.Warn("the clock of the member was set back: later states have this time, too; restore them with --revision", zap.Stringer("time", moment))
 	}
+	if u := got.Unknown; u != nil {
+		fields := []zap.Field{zap.Time("from-time", u.From.UTC()), zap.Time("to-time", u.To.UTC())}
+		if u.Revision > got.Revision {
+			fields = append(fields, zap.Int64("from-revision", got.Revision+1), zap.Int64("to-revision", u.Revision))
+		}
+		t.log.Warn("the restored state may lack changes: they were archived after a restart, and their times are unknown; restore them with --revision, or with to-time as --time", fields...)
+	}
 	return out.Name(), nil
 }
 
