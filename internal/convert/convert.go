@@ -188,7 +188,8 @@ func (c *conversion) convert() (err error) {
 	c.Logger.Info("converting the data of upstream's etcd", zap.String("data-dir", c.Path), zap.Int64("database-bytes", file.Bytes()), zap.Int("log-entries", len(log.Entries)))
 	fill := func(to *store.Store) (store.Applied, error) {
 		a, err := file.Convert(to)
-		if a.Term == 0 { // before 3.5 the database did not store the term
+		// Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index.
+		if log.Term != 0 {
 			a.Term = log.Term
 		}
 		return a, err

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strings"
 	"syscall"
@@ -323,4 +324,26 @@ func TestFromUpstream_LeavesWhatItCannotConvert(t *testing.T) {
 	names, err := fs.List("data")
 	require.NoError(t, err)
 	require.Equal(t, []string{"member"}, names)
+}
+
+// Upstream 3.4 advances the index in the database, and leaves the term as ToUpstream wrote it.
+func TestFromUpstream_PrefersTheTermOfTheLog(t *testing.T) {
+	fs := left(t, "stopped")
+	require.NoError(t, convert(fs))
+	require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.4.0"))
+	const dir = "data/member/wal"
+	log, err := upstream.ReadLog(fs, dir, math.MaxUint64)
+	require.NoError(t, err)
+	index := log.Snapshot
+	log, err = upstream.ReadLog(fs, dir, index)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, log.Term, "the term that was also written to the database")
+
+	log.Entries = []*raftpb.Entry{{Index: &index, Term: proto.Uint64(5)}}
+	log.HardState.Term = proto.Uint64(5)
+	require.NoError(t, upstream.WriteLog(fs, dir, log, &raftpb.SnapshotMetadata{Index: proto.Uint64(index - 1), Term: proto.Uint64(2)}))
+	require.NoError(t, convert(fs))
+	d := open(t, fs).Data
+	require.EqualValues(t, 5, d.Applied.Term)
+	require.Equal(t, wal.Position{Index: index, Term: 5}, d.Recovered.Prev)
 }

@@ -245,7 +245,8 @@ func (r *reader) use(kind uint64, data []byte) error {
 func (r *reader) entry(e *raftpb.Entry) error {
 	index := e.GetIndex()
 	if index <= r.after {
-		if r.log.Entries = nil; index == r.after {
+		r.log.Entries, r.log.Term = nil, 0
+		if index == r.after {
 			r.log.Term = e.GetTerm()
 		}
 		return nil

@@ -38,3 +38,14 @@ func TestRecord_WithALostSectorIsTorn(t *testing.T) {
 	clear(b[512-at:])
 	require.ErrorIs(t, read(), errTorn)
 }
+
+// A new leader overwrites entry 1, which also discards entry 2.
+func TestReadLog_NoTermOfADiscardedEntry(t *testing.T) {
+	fs := disk.New()
+	entry := func(index, term uint64) *raftpb.Entry { return &raftpb.Entry{Index: &index, Term: &term} }
+	entries := []*raftpb.Entry{entry(1, 2), entry(2, 2), entry(1, 3)}
+	require.NoError(t, WriteLog(fs, ".", &Log{Entries: entries, HardState: &raftpb.HardState{Term: proto.Uint64(3)}}, nil))
+	log, err := ReadLog(fs, ".", 2)
+	require.NoError(t, err)
+	require.Zero(t, log.Term)
+}
