@@ -44,7 +44,8 @@ const (
 	formerDir    = "former-member" // in place of upstreamDir, for data of this program
 	currentFile  = "current"       // only data of this program has it
 	databaseFile = "snap/db"
-	lockFile     = "lock" // of a data directory of this program
+	lockFile     = "lock"  // of a data directory of this program
+	asideFile    = "aside" // in completeDir: the name to which this conversion moves the old data
 )
 
 // FromUpstream converts the data that a member of upstream's etcd 3.4 or later has left in a data directory.
@@ -90,11 +91,8 @@ func (c *conversion) resume() error {
 	case ready && old:
 		return nil // another process may have made the new data just now; it is deleted under the lock
 	case ready:
-		if moved, err := c.moved(); err != nil {
+		if err := c.checkMoved(); err != nil {
 			return err
-		} else if !moved {
-			return fmt.Errorf("%[1]s has converted data, and the data that it was made from is gone: delete %[1]s to begin without data, or move %[2]s to %[3]s to use it",
-				c.path(completeDir), complete, c.path(memberDir))
 		}
 		if err := c.rename(complete, c.path(memberDir)); err != nil {
 			return err
@@ -128,7 +126,29 @@ func (c *conversion) clean() error {
 	return errors.Join(err, lock.Close())
 }
 
-// moved reports whether a conversion has moved old data.
+// checkMoved returns an error unless the conversion that made completeDir has moved the old data aside.
+func (c *conversion) checkMoved() error {
+	dir, from, to := c.path(completeDir), c.path(completeDir, memberDir), c.path(memberDir)
+	f, err := c.FS.Open(c.path(completeDir, asideFile))
+	if errors.Is(err, iofs.ErrNotExist) { // earlier versions did not write the file
+		return fmt.Errorf("%[1]s has converted data that may be out of date: if %[3]s was deleted, delete %[1]s to begin without data; otherwise move %[2]s to %[3]s to use it",
+			dir, from, to)
+	} else if err != nil {
+		return err
+	}
+	aside, err := io.ReadAll(f)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	names, err := c.FS.List(c.Path)
+	if err != nil || slices.Contains(names, string(aside)) {
+		return err
+	}
+	return fmt.Errorf("%[1]s has converted data, and the data that it was made from is gone: delete %[1]s to begin without data, or move %[2]s to %[3]s to use it",
+		dir, from, to)
+}
+
+// moved reports whether any conversion has moved old data.
 func (c *conversion) moved() (bool, error) {
 	names, err := c.FS.List(c.Path)
 	return slices.ContainsFunc(names, func(name string) bool {
@@ -158,7 +178,7 @@ func (c *conversion) exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// convert writes the new data next to the old data.
+// convert writes the new data to makingDir.
 func (c *conversion) convert() (err error) {
 	if c.Log != "" {
 		return fmt.Errorf("its log is in --wal-dir %s: stop, move the files of the log to %s, and start without --wal-dir", c.Log, c.path(memberDir, "wal"))
@@ -207,7 +227,7 @@ func (c *conversion) convert() (err error) {
 		return err
 	}
 	c.Logger.Info("converted the data of upstream's etcd", zap.Duration("took", time.Since(began)))
-	return c.rename(making, c.path(completeDir))
+	return nil
 }
 
 // read opens the database, and reads the entries that were not applied to it.
@@ -256,17 +276,35 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 	return log, nil
 }
 
-// switchOver moves the old data aside and puts the new data in its place.
+// switchOver moves the old data aside and puts the data of makingDir in its place.
 func (c *conversion) switchOver() error {
 	aside, err := c.aside()
+	if err == nil {
+		err = c.complete(aside)
+	}
 	if err != nil {
-		return err
+		return errors.Join(err, c.FS.RemoveAll(c.path(makingDir)))
 	}
 	if err := c.rename(c.path(memberDir), aside); err != nil {
 		return err
 	}
 	c.Logger.Info("the old data was moved; it can be deleted", zap.String("path", aside))
 	return c.resume()
+}
+
+// complete records the name for the old data in makingDir, and renames makingDir to completeDir. Both steps are durable.
+func (c *conversion) complete(aside string) error {
+	err := c.writeFile(c.path(makingDir, asideFile), func(w io.Writer) error {
+		_, err := io.WriteString(w, c.FS.PathBase(aside))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := c.syncDir(c.path(makingDir)); err != nil {
+		return err
+	}
+	return c.rename(c.path(makingDir), c.path(completeDir))
 }
 
 // aside returns a free name for the old data.
@@ -300,4 +338,20 @@ func (c *conversion) syncDir(path string) error {
 		return err
 	}
 	return errors.Join(f.Sync(), f.Close())
+}
+
+// writeFile creates a file, fills it with write, and syncs it.
+func (c *conversion) writeFile(path string, write func(io.Writer) error) error {
+	f, err := c.FS.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	err = write(f)
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	return nil
 }

@@ -251,6 +251,7 @@ func TestFromUpstream_LeavesAnotherConversionAlone(t *testing.T) {
 // later, to begin anew. The new member must not get the state of the conversion.
 func TestFromUpstream_NeverBringsDeletedDataBack(t *testing.T) {
 	fs := left(t, "killed")
+	require.NoError(t, fs.MkdirAll("data/former-member", 0o700)) // from an earlier conversion
 	fs.Inject(func(op disk.Op, path string) error {
 		if op == disk.OpRename && strings.HasSuffix(path, upstreamDir) {
 			return syscall.EIO
@@ -346,4 +347,35 @@ func TestFromUpstream_PrefersTheTermOfTheLog(t *testing.T) {
 	d := open(t, fs).Data
 	require.EqualValues(t, 5, d.Applied.Term)
 	require.Equal(t, wal.Position{Index: index, Term: 5}, d.Recovered.Prev)
+}
+
+// The folder of an earlier conversion in the same direction does not show that this conversion has moved the old data.
+func TestToUpstream_NeverBringsDeletedDataBack(t *testing.T) {
+	fs := left(t, "stopped")
+	require.NoError(t, convert(fs))
+	require.NoError(t, fs.MkdirAll("data/former-member", 0o700))
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpRename && path == "data/former-member-2" {
+			return syscall.EIO
+		}
+		return nil
+	})
+	o := Options{FS: fs, Path: "data", Logger: zap.NewNop()}
+	require.ErrorIs(t, ToUpstream(o, "3.7.0"), syscall.EIO)
+	fs.Inject(nil)
+	require.NoError(t, fs.RemoveAll("data/member"))
+	require.ErrorContains(t, ToUpstream(o, "3.7.0"), "is gone: delete data/converted")
+	require.ErrorContains(t, convert(fs), "is gone: delete data/converted")
+}
+
+// Earlier versions did not record the name for the old data. The operator must decide whether their new data is current.
+func TestFromUpstream_RefusesConvertedDataWithoutARecord(t *testing.T) {
+	fs := left(t, "stopped")
+	require.NoError(t, convert(fs))
+	require.NoError(t, fs.MkdirAll("data/converted", 0o700))
+	require.NoError(t, fs.Rename("data/member", "data/converted/member"))
+	require.ErrorContains(t, convert(fs), "move data/converted/member to data/member")
+	require.NoError(t, fs.Rename("data/converted/member", "data/member"))
+	require.NoError(t, convert(fs))
+	require.EqualValues(t, 43, open(t, fs).View().Keys.Revision)
 }

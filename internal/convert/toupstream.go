@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
@@ -59,10 +58,7 @@ func ToUpstream(o Options, target string) error {
 	if err != nil {
 		return fmt.Errorf("--data-dir %s is %w: lock %s: %w", c.Path, datadir.ErrInUse, c.path(lockFile), err)
 	}
-	if err = c.rename(c.path(makingDir), c.path(completeDir)); err == nil {
-		err = c.switchOver()
-	}
-	if err == nil {
+	if err = c.switchOver(); err == nil {
 		err = c.removeReserve()
 	}
 	return errors.Join(err, lock.Close())
@@ -92,7 +88,7 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.writeDatabase(file, c.FS.PathJoin(snap, "db")); err != nil {
+	if err := c.writeFile(c.FS.PathJoin(snap, "db"), file.WriteDatabase); err != nil {
 		return err
 	}
 	r := d.Recovered
@@ -114,21 +110,6 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 		if err := c.syncDir(dir); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-func (c *conversion) writeDatabase(file *backup.Snapshot, path string) error {
-	f, err := c.FS.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	err = file.WriteDatabase(f)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
 }
