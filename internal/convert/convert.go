@@ -62,10 +62,15 @@ func FromUpstream(o Options) error {
 	} else if !theirs {
 		return c.clean()
 	}
-	if err := c.convert(); err != nil {
+	lock, err := c.lockDatabase()
+	if err == nil {
+		defer lock.Close()
+		err = c.convert()
+	}
+	if err != nil {
 		return fmt.Errorf("--data-dir %s has data of upstream's etcd, which cannot be converted; it is unchanged: %w", o.Path, err)
 	}
-	return c.switchOver()
+	return c.locked(c.switchOver)
 }
 
 type conversion struct{ Options }
@@ -75,11 +80,36 @@ func newConversion(o Options) *conversion {
 	return &conversion{o}
 }
 
-// resume completes a conversion if the old data was already moved aside. Otherwise the new data is not used, because a
-// member may have changed the old data after the conversion.
+// lockDatabase locks upstream's database against a member of upstream's etcd and against other conversions.
+func (c *conversion) lockDatabase() (io.Closer, error) {
+	if c.Lock == nil {
+		return io.NopCloser(nil), nil
+	}
+	return c.Lock(c.path(memberDir, databaseFile))
+}
+
+// locked calls do with the data directory locked, or returns datadir.ErrInUse. The lock of the database is not enough
+// for the switch, because another process cannot find the database once it was moved.
+func (c *conversion) locked(do func() error) error {
+	lock, err := c.FS.Lock(c.path(lockFile))
+	if err != nil {
+		return fmt.Errorf("--data-dir %s is %w: lock %s: %w", c.Path, datadir.ErrInUse, c.path(lockFile), err)
+	}
+	return errors.Join(do(), lock.Close())
+}
+
+// resume calls finish if a conversion has left completeDir.
 func (c *conversion) resume() error {
-	complete := c.path(completeDir, memberDir)
-	ready, err := c.exists(complete)
+	if there, err := c.exists(c.path(completeDir)); err != nil || !there {
+		return err
+	}
+	return c.locked(c.finish)
+}
+
+// finish completes a conversion if the old data was already moved aside. Otherwise the new data is not used, because a
+// member may have changed the old data after the conversion. The data directory must be locked.
+func (c *conversion) finish() error {
+	ready, err := c.exists(c.path(completeDir, memberDir))
 	if err != nil {
 		return err
 	}
@@ -89,20 +119,33 @@ func (c *conversion) resume() error {
 	}
 	switch {
 	case ready && old:
-		return nil // another process may have made the new data just now; it is deleted under the lock
+		return nil // clean or the next conversion deletes the new data
 	case ready:
 		if err := c.checkMoved(); err != nil {
 			return err
 		}
-		if err := c.rename(complete, c.path(memberDir)); err != nil {
+		return c.install()
+	case !old:
+		if aside, err := c.recorded(); err != nil {
 			return err
+		} else if aside != "" {
+			return fmt.Errorf("the converted data in %[1]s is gone: if %[3]s was deleted, delete %[1]s to begin without data; otherwise move %[2]s to %[3]s to repeat the conversion",
+				c.path(completeDir), c.path(aside), c.path(memberDir))
 		}
 	}
 	return c.FS.RemoveAll(c.path(completeDir))
 }
 
+// install puts the data of completeDir in force. It fails if that data is missing.
+func (c *conversion) install() error {
+	if err := c.rename(c.path(completeDir, memberDir), c.path(memberDir)); err != nil {
+		return err
+	}
+	return c.FS.RemoveAll(c.path(completeDir))
+}
+
 // clean deletes the files that an interrupted ToUpstream has left. If another process has locked the
-// directory, the files may be in use and are kept.
+// directory, the files may be in use: clean keeps them and returns datadir.ErrInUse.
 func (c *conversion) clean() error {
 	var left []string
 	for _, path := range []string{c.path(makingDir), c.path(completeDir)} {
@@ -115,33 +158,42 @@ func (c *conversion) clean() error {
 	if len(left) == 0 {
 		return nil
 	}
-	lock, err := c.FS.Lock(c.path(lockFile))
-	if err != nil {
-		return nil // the member reports the locked directory when it starts
+	return c.locked(func() (err error) {
+		if err := c.finish(); err != nil { // another process may have moved the old data since resume
+			return err
+		}
+		for _, path := range left {
+			c.Logger.Info("deleting the files of a conversion that was cut short", zap.String("path", path))
+			err = errors.Join(err, c.FS.RemoveAll(path))
+		}
+		return err
+	})
+}
+
+// recorded returns the content of asideFile, or "" if the file is missing.
+func (c *conversion) recorded() (string, error) {
+	f, err := c.FS.Open(c.path(completeDir, asideFile))
+	if errors.Is(err, iofs.ErrNotExist) {
+		return "", nil
+	} else if err != nil {
+		return "", err
 	}
-	for _, path := range left {
-		c.Logger.Info("deleting the files of a conversion that was cut short", zap.String("path", path))
-		err = errors.Join(err, c.FS.RemoveAll(path))
-	}
-	return errors.Join(err, lock.Close())
+	aside, err := io.ReadAll(f)
+	return string(aside), errors.Join(err, f.Close())
 }
 
 // checkMoved returns an error unless the conversion that made completeDir has moved the old data aside.
 func (c *conversion) checkMoved() error {
 	dir, from, to := c.path(completeDir), c.path(completeDir, memberDir), c.path(memberDir)
-	f, err := c.FS.Open(c.path(completeDir, asideFile))
-	if errors.Is(err, iofs.ErrNotExist) { // earlier versions did not write the file
+	aside, err := c.recorded()
+	if err != nil {
+		return err
+	}
+	if aside == "" { // earlier versions did not record the name
 		return fmt.Errorf("%[1]s has converted data that may be out of date: if %[3]s was deleted, delete %[1]s to begin without data; otherwise move %[2]s to %[3]s to use it",
 			dir, from, to)
-	} else if err != nil {
-		return err
 	}
-	aside, err := io.ReadAll(f)
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	names, err := c.FS.List(c.Path)
-	if err != nil || slices.Contains(names, string(aside)) {
+	if moved, err := c.exists(c.path(aside)); err != nil || moved {
 		return err
 	}
 	return fmt.Errorf("%[1]s has converted data, and the data that it was made from is gone: delete %[1]s to begin without data, or move %[2]s to %[3]s to use it",
@@ -178,17 +230,15 @@ func (c *conversion) exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// convert writes the new data to makingDir.
+// convert writes the new data to makingDir. The database must be locked.
 func (c *conversion) convert() (err error) {
 	if c.Log != "" {
 		return fmt.Errorf("its log is in --wal-dir %s: stop, move the files of the log to %s, and start without --wal-dir", c.Log, c.path(memberDir, "wal"))
 	}
-	if c.Lock != nil {
-		lock, err := c.Lock(c.path(memberDir, databaseFile))
-		if err != nil {
-			return err
-		}
-		defer lock.Close()
+	if theirs, err := c.theirs(); err != nil {
+		return err
+	} else if !theirs { // another conversion has moved the data before this one got the lock
+		return datadir.ErrInUse
 	}
 	making := c.path(makingDir)
 	if err := errors.Join(c.FS.RemoveAll(making), c.FS.RemoveAll(c.path(completeDir))); err != nil {
@@ -276,7 +326,7 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 	return log, nil
 }
 
-// switchOver moves the old data aside and puts the data of makingDir in its place.
+// switchOver moves the old data aside and puts the data of makingDir in its place. The data directory must be locked.
 func (c *conversion) switchOver() error {
 	aside, err := c.aside()
 	if err == nil {
@@ -289,7 +339,7 @@ func (c *conversion) switchOver() error {
 		return err
 	}
 	c.Logger.Info("the old data was moved; it can be deleted", zap.String("path", aside))
-	return c.resume()
+	return c.install()
 }
 
 // complete records the name for the old data in makingDir, and renames makingDir to completeDir. Both steps are durable.

@@ -3,10 +3,12 @@ package convert
 import (
 	"errors"
 	"fmt"
+	"io"
 	iofs "io/fs"
 	"math/rand/v2"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
@@ -24,7 +26,7 @@ import (
 // If there are such entries, target must be version.Storage. The old files stay in the directory, under a
 // name that is logged. The new raft log is written into the data directory, even if the old one was in
 // --wal-dir.
-func ToUpstream(o Options, target string) error {
+func ToUpstream(o Options, target string) (err error) {
 	c := newConversion(o)
 	if err := c.resume(); err != nil {
 		return err
@@ -38,8 +40,10 @@ func ToUpstream(o Options, target string) error {
 		}
 		return c.removeReserve()
 	}
+	held := &lockKeeper{FS: c.FS, lock: io.NopCloser(nil)}
+	defer func() { err = errors.Join(err, held.lock.Close()) }()
 	d, err := datadir.Open(datadir.Options{
-		FS: c.FS, Path: c.Path, Log: c.Log, WAL: wal.Options{Salt: rand.Uint64()},
+		FS: held, Path: c.Path, Log: c.Log, WAL: wal.Options{Salt: rand.Uint64()},
 		Begin: func() (datadir.Beginning, error) {
 			return datadir.Beginning{}, errors.New("there is no data of this program")
 		},
@@ -54,14 +58,27 @@ func ToUpstream(o Options, target string) error {
 		return errors.Join(err, c.FS.RemoveAll(c.path(makingDir)))
 	}
 	c.Logger.Info("converted the data for upstream's etcd", zap.Duration("took", time.Since(began)))
-	lock, err := c.FS.Lock(c.path(lockFile)) // locked again: a member that starts now must not delete the new data
-	if err != nil {
-		return fmt.Errorf("--data-dir %s is %w: lock %s: %w", c.Path, datadir.ErrInUse, c.path(lockFile), err)
+	if err := c.switchOver(); err != nil {
+		return err
 	}
-	if err = c.switchOver(); err == nil {
-		err = c.removeReserve()
+	return c.removeReserve()
+}
+
+// lockKeeper keeps the data directory locked after datadir has closed it, so that no other process can change the old
+// or the new data before the switch. The caller closes lock.
+type lockKeeper struct {
+	vfs.FS
+	lock io.Closer
+}
+
+// Lock implements vfs.FS.
+func (k *lockKeeper) Lock(name string) (io.Closer, error) {
+	lock, err := k.FS.Lock(name)
+	if err != nil || k.PathBase(name) != lockFile {
+		return lock, err
 	}
-	return errors.Join(err, lock.Close())
+	k.lock = lock
+	return io.NopCloser(nil), nil
 }
 
 // removeReserve deletes the file that reserves disk space for a member of this program.
