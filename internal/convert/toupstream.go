@@ -3,6 +3,7 @@ package convert
 import (
 	"errors"
 	"fmt"
+	"io"
 	iofs "io/fs"
 	"math/rand/v2"
 	"time"
@@ -25,7 +26,7 @@ import (
 // If there are such entries, target must be version.Storage. The old files stay in the directory, under a
 // name that is logged. The new raft log is written into the data directory, even if the old one was in
 // --wal-dir.
-func ToUpstream(o Options, target string) error {
+func ToUpstream(o Options, target string) (err error) {
 	c := newConversion(o)
 	if err := c.resume(); err != nil {
 		return err
@@ -39,8 +40,10 @@ func ToUpstream(o Options, target string) error {
 		}
 		return c.removeReserve()
 	}
+	held := &lockKeeper{FS: c.FS, lock: io.NopCloser(nil)}
+	defer func() { err = errors.Join(err, held.lock.Close()) }()
 	d, err := datadir.Open(datadir.Options{
-		FS: c.FS, Path: c.Path, Log: c.Log, WAL: wal.Options{Salt: rand.Uint64()},
+		FS: held, Path: c.Path, Log: c.Log, WAL: wal.Options{Salt: rand.Uint64()},
 		Begin: func() (datadir.Beginning, error) {
 			return datadir.Beginning{}, errors.New("there is no data of this program")
 		},
@@ -55,17 +58,27 @@ func ToUpstream(o Options, target string) error {
 		return errors.Join(err, c.FS.RemoveAll(c.path(makingDir)))
 	}
 	c.Logger.Info("converted the data for upstream's etcd", zap.Duration("took", time.Since(began)))
-	lock, err := c.FS.Lock(c.path(lockFile)) // locked again: a member that starts now must not delete the new data
-	if err != nil {
-		return fmt.Errorf("--data-dir %s is %w: lock %s: %w", c.Path, datadir.ErrInUse, c.path(lockFile), err)
+	if err := c.switchOver(); err != nil {
+		return err
 	}
-	if err = c.rename(c.path(makingDir), c.path(completeDir)); err == nil {
-		err = c.switchOver()
+	return c.removeReserve()
+}
+
+// lockKeeper keeps the data directory locked after datadir has closed it, so that no other process can change the old
+// or the new data before the switch. The caller closes lock.
+type lockKeeper struct {
+	vfs.FS
+	lock io.Closer
+}
+
+// Lock implements vfs.FS.
+func (k *lockKeeper) Lock(name string) (io.Closer, error) {
+	lock, err := k.FS.Lock(name)
+	if err != nil || k.PathBase(name) != lockFile {
+		return lock, err
 	}
-	if err == nil {
-		err = c.removeReserve()
-	}
-	return errors.Join(err, lock.Close())
+	k.lock = lock
+	return io.NopCloser(nil), nil
 }
 
 // removeReserve deletes the file that reserves disk space for a member of this program.
@@ -92,7 +105,7 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.writeDatabase(file, c.FS.PathJoin(snap, "db")); err != nil {
+	if err := c.writeFile(c.FS.PathJoin(snap, "db"), file.WriteDatabase); err != nil {
 		return err
 	}
 	r := d.Recovered
@@ -114,21 +127,6 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 		if err := c.syncDir(dir); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-func (c *conversion) writeDatabase(file *backup.Snapshot, path string) error {
-	f, err := c.FS.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	err = file.WriteDatabase(f)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
 }
