@@ -259,9 +259,8 @@ func (c *conversion) convert() (err error) {
 	fill := func(to *store.Store) (store.Applied, error) {
 		a, err := file.Convert(to)
 		// Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index.
-		if log.Term != 0 {
-			a.Term = log.Term
-		}
+		// After a crash the log may be outdated instead, and have an entry that a later leader has replaced.
+		a.Term = max(a.Term, log.Term)
 		return a, err
 	}
 	d, err := datadir.Open(datadir.Options{
