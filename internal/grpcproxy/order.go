@@ -3,6 +3,7 @@ package grpcproxy
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -78,10 +79,13 @@ func (p *Proxy) repeatTxn(ctx context.Context, c *rpc.Call) (raw, error) {
 
 // revisionOfStreamed returns the revision in a message of a relayed stream; 0 if it has none.
 func revisionOfStreamed(path string, answer raw) int64 {
-	if path != rangeStreamPath {
+	switch {
+	case path == rangeStreamPath:
+		return parseHeader(fieldOne(fieldOne(answer))).revision // range_response.header
+	case strings.HasPrefix(path, "/etcdserverpb."), strings.HasPrefix(path, "/v3electionpb."):
 		return revisionOf(answer)
 	}
-	return parseHeader(fieldOne(fieldOne(answer))).revision // range_response.header
+	return 0 // field 1 is not a header; reflection returns text of the client there
 }
 
 // fieldOne returns the contents of the length-delimited field 1 of a message, or nil.

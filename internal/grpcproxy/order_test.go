@@ -144,3 +144,9 @@ func TestRange_OrderedAfterAnswersOfStreams(t *testing.T) {
 		})
 	}
 }
+
+func TestRevisionOfStreamed_IgnoresOtherServices(t *testing.T) {
+	answer := raw{1<<3 | 2, 2, 3 << 3, 9} // field 1 looks like a header with the revision 9
+	require.EqualValues(t, 9, revisionOfStreamed("/v3electionpb.Election/Observe", answer))
+	require.Zero(t, revisionOfStreamed("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", answer))
+}
