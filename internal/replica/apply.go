@@ -25,7 +25,29 @@ func (r *Core) unbounded(entries []*raftpb.Entry) bool {
 }
 
 // ApplyEntries is the apply stage: it applies a task and reports to the inbox.
-func (r *Core) ApplyEntries(a *raft.Apply) { r.inbox.putApplied(finished{a, r.apply(a)}) }
+func (r *Core) ApplyEntries(a *raft.Apply) {
+	o := r.apply(a)
+	if o.err == nil {
+		o.err = r.tendState()
+		r.applyFailed = o.err
+	}
+	r.inbox.putApplied(finished{a, o})
+}
+
+// tendState flushes and sweeps the state between two tasks of the apply stage. The loop does that only while the stage
+// is idle, and under load the stage may never be idle.
+func (r *Core) tendState() error {
+	if r.c.State.Busy() {
+		return nil
+	}
+	if r.flushDue.Swap(false) {
+		if err := r.c.State.Flush(); err != nil {
+			return err
+		}
+	}
+	_, err := r.c.State.Sweep()
+	return err
+}
 
 // apply applies a task. If this member becomes an established leader within the task, the task is applied in
 // two parts, with a call of OnBecomeLeader in between.

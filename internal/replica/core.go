@@ -63,6 +63,7 @@ type Core struct {
 
 	// Shared by the loop and its stages.
 	releasable    atomic.Uint64 // last entry that the log may delete; reset to 0 by release
+	flushDue      atomic.Bool   // the loop or the apply stage must flush the state
 	prepareFailed atomic.Bool
 }
 

@@ -13,16 +13,16 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// stepped is a Core of member 1 with a leader 2. Its stages run only when the test runs them, and its state makes
-// each entry durable at once.
+// stepped is a Core of member 1 with a leader 2. Its stages run only when the test runs them.
 type stepped struct {
-	State   // methods that the tests do not reach
-	t       *testing.T
-	core    *Core
-	fs      vfs.FS
-	waiting []func() // tasks of the stages
-	applied uint64
-	dropped []uint64 // indexes of snapshots
+	State           // methods that the tests do not reach
+	t               *testing.T
+	core            *Core
+	fs              vfs.FS
+	waiting         []func() // tasks of the stages
+	durable         uint64
+	sweeps, flushes int
+	dropped         []uint64 // indexes of snapshots
 }
 
 func newStepped(t *testing.T) *stepped {
@@ -44,6 +44,14 @@ func (f *stepped) receive(m *raftpb.Message) {
 	m.From, m.To, m.Term = proto.Uint64(2), proto.Uint64(1), proto.Uint64(1)
 	require.NoError(f.t, f.core.Receive(m))
 	require.NoError(f.t, f.core.Turn())
+}
+
+// commit gives the Core the next entry, with size bytes, as committed.
+func (f *stepped) commit(index uint64, size int) {
+	f.receive(&raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), Index: proto.Uint64(index - 1), LogTerm: proto.Uint64(min(index-1, 1)), Commit: proto.Uint64(index),
+		Entries: []*raftpb.Entry{entryOf(1, index, make([]byte, size))},
+	})
 }
 
 // runStages runs the tasks of the stages until there are no more.
@@ -74,13 +82,13 @@ func (s *steppedStages) Checkpoint()                 {}
 
 type steppedState stepped
 
-func (s *steppedState) Apply(entries []*raftpb.Entry, _ func(uint64) bool, _ func(uint64, any, error)) ([]*raftpb.ConfChange, *raftpb.ConfState, error) {
-	s.applied = entries[len(entries)-1].GetIndex()
+func (s *steppedState) Apply([]*raftpb.Entry, func(uint64) bool, func(uint64, any, error)) ([]*raftpb.ConfChange, *raftpb.ConfState, error) {
 	return nil, nil, nil
 }
-func (s *steppedState) Durable() uint64                        { return s.applied }
+func (s *steppedState) Durable() uint64                        { return s.durable }
 func (s *steppedState) Busy() bool                             { return false }
-func (s *steppedState) Sweep() (bool, error)                   { return false, nil }
+func (s *steppedState) Sweep() (bool, error)                   { s.sweeps++; return false, nil }
+func (s *steppedState) Flush() error                           { s.flushes++; return nil }
 func (s *steppedState) Install(*raftpb.SnapshotMetadata) error { return nil }
 func (s *steppedState) Drop(m *raftpb.SnapshotMetadata)        { s.dropped = append(s.dropped, m.GetIndex()) }
 
@@ -88,13 +96,11 @@ func (s *steppedState) Drop(m *raftpb.SnapshotMetadata)        { s.dropped = app
 func TestUpkeep_LeavesOldSegmentsToTheAppendStage(t *testing.T) {
 	f := newStepped(t)
 	for index := uint64(1); index <= 10; index++ {
-		f.receive(&raftpb.Message{
-			Type: raftpb.MsgApp.Enum(), Index: proto.Uint64(index - 1), LogTerm: proto.Uint64(min(index-1, 1)), Commit: proto.Uint64(index),
-			Entries: []*raftpb.Entry{entryOf(1, index, make([]byte, 10<<10))},
-		})
+		f.commit(index, 10<<10)
 		f.runStages()
 	}
 	before := f.files()
+	f.durable = 10
 	f.core.Tick()
 	require.NoError(t, f.core.Turn())
 	require.ElementsMatch(t, before, f.files())
@@ -114,4 +120,19 @@ func TestInstall_DropsASnapshotThatCameAgain(t *testing.T) {
 	require.Empty(t, f.dropped, "the install may not have taken its state yet")
 	f.runStages()
 	require.Equal(t, []uint64{9}, f.dropped)
+}
+
+func TestApplyStage_SweepsAndFlushesWhileItIsNeverIdle(t *testing.T) {
+	f := newStepped(t)
+	f.core.c.Unbounded = func([]byte) bool { return true }
+	f.commit(1, 1)
+	f.runStages()
+	f.commit(2, unflushedBytes)
+	f.core.applying++ // a task that stays in the queue
+	f.core.Tick()
+	require.NoError(t, f.core.Turn())
+	f.sweeps = 0
+	f.runStages()
+	require.Positive(t, f.sweeps)
+	require.Equal(t, 1, f.flushes)
 }

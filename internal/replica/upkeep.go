@@ -52,14 +52,8 @@ func (r *Core) upkeep() error {
 	r.trim()
 	r.upkeepCopy(status.IsLeader)
 	durable := r.c.State.Durable()
-	// Flush does not block the loop if no apply task runs and the store is not busy. A busy store
-	// flushes by itself.
-	behind := applied-max(durable, r.flushedEntry) > unflushedEntries || (applied > durable && r.appends.written-r.flushedAt > unflushedBytes)
-	if behind && r.applying == 0 && !r.c.State.Busy() {
-		r.flushedAt, r.flushedEntry = r.appends.written, applied
-		if err := r.c.State.Flush(); err != nil {
-			return fmt.Errorf("replica: flush: %w", err)
-		}
+	if err := r.upkeepFlush(applied, durable); err != nil {
+		return fmt.Errorf("replica: flush: %w", err)
 	}
 	if r.c.Retained != nil {
 		// The state may have entries that are durable but not published yet.
@@ -82,6 +76,19 @@ func (r *Core) upkeep() error {
 		r.stages.Prepare()
 	}
 	return nil
+}
+
+// upkeepFlush starts a flush if the store is too far behind the log. While the apply stage runs, the flush is left to it.
+func (r *Core) upkeepFlush(applied, durable uint64) error {
+	behind := applied-max(durable, r.flushedEntry) > unflushedEntries || (applied > durable && r.appends.written-r.flushedAt > unflushedBytes)
+	if behind {
+		r.flushedAt, r.flushedEntry = r.appends.written, applied
+		r.flushDue.Store(true)
+	}
+	if r.applying > 0 || r.c.State.Busy() || !r.flushDue.Swap(false) { // the flush of a busy store would block the loop
+		return nil
+	}
+	return r.c.State.Flush()
 }
 
 // trim drops applied entries from memory, within the limits KeptEntries and keptBytes. Entries that an active

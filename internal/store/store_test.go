@@ -416,7 +416,7 @@ func TestMayStall(t *testing.T) {
 	fs := disk.New()
 	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20})
 	require.NoError(t, err)
-	require.False(t, s.MayStall())
+	require.False(t, settledMayStall(s))
 	hold, entered := make(chan struct{}), make(chan struct{}, 1)
 	var held atomic.Bool
 	stuck := &slowDisk{FS: fs, hold: hold, entered: entered, held: &held}
