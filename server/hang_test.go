@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/grpc"
 
 	"etcd.alt/api/etcdserverpb"
 )
@@ -72,4 +73,25 @@ func TestRange_IsNotAppliedByTheRaftLoop(t *testing.T) {
 	require.Eventually(t, func() bool { return m.replica.Ticks() > before+2 }, time.Minute, 10*time.Millisecond)
 	open()
 	require.NoError(t, <-answered)
+}
+
+// The reply waits in memory, so the deleted record is not needed any more.
+func TestCompact_DoesNotWaitForAnUnreadReply(t *testing.T) {
+	t.Parallel()
+	m := start(t, testConfig(t))
+	defer m.Close()
+	conn := dial(t, m)
+	require.NoError(t, put(t, conn, "k", 200<<10))
+	deaf, err := grpc.NewClient("passthrough:///"+m.ClientAddresses()[0].String(), grpc.WithTransportCredentials(plain()), grpc.WithStaticStreamWindowSize(64<<10))
+	require.NoError(t, err)
+	defer deaf.Close()
+	stream, err := deaf.NewStream(t.Context(), &grpc.StreamDesc{}, "/etcdserverpb.KV/DeleteRange")
+	require.NoError(t, err)
+	require.NoError(t, stream.SendMsg(&etcdserverpb.DeleteRangeRequest{Key: []byte("k"), PrevKv: true}))
+	_, err = stream.Header()
+	require.NoError(t, err)
+
+	require.NoError(t, put(t, conn, "other", 1))
+	_, err = call[etcdserverpb.CompactionResponse](t, conn, "KV/Compact", &etcdserverpb.CompactionRequest{Revision: m.state.View().Keys.Revision, Physical: true})
+	require.NoError(t, err)
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/pbwire"
@@ -216,17 +217,19 @@ func (s *Service) reply(c *rpc.Call, a *answer) {
 	if c.Finished() {
 		return
 	}
-	holdFor(c, mvcc.Hold(listings))
-	s.workers.enqueue(c, func() { s.replyLater(c, a, listings) })
+	release := holdFor(c, mvcc.Hold(listings))
+	s.workers.enqueue(c, func() { s.replyLater(c, a, listings, release) })
 }
 
-// holdFor calls release when the call ends, or after longestAnswer.
-func holdFor(c *rpc.Call, release func()) {
+// holdFor calls release when the call ends, after longestAnswer, or when the returned function is called. Call that
+// function when all records are read: the call ends only when the client has read the reply.
+func holdFor(c *rpc.Call, release func()) (early func()) {
 	ctx, cancel := context.WithTimeout(c.Context(), longestAnswer)
 	context.AfterFunc(ctx, func() {
 		cancel()
 		release()
 	})
+	return cancel
 }
 
 // replyWhole sends a reply that is in memory, when the client has read enough of the earlier
@@ -237,8 +240,8 @@ func (s *Service) replyWhole(c *rpc.Call, m rpc.Message) {
 	}
 }
 
-// replyLater sends a reply with the records of listings, on a worker.
-func (s *Service) replyLater(c *rpc.Call, a *answer, listings []*mvcc.Listing) {
+// replyLater sends a reply with the records of listings, on a worker. It calls release when they are read.
+func (s *Service) replyLater(c *rpc.Call, a *answer, listings []*mvcc.Listing, release func()) {
 	var err error
 	for _, l := range listings {
 		err = errors.Join(err, l.Measure())
@@ -253,23 +256,28 @@ func (s *Service) replyLater(c *rpc.Call, a *answer, listings []*mvcc.Listing) {
 		// checkAnswer refuses such requests, but the keys may have grown since then.
 		err = tooLarge(size)
 	case size > wholeReply:
-		s.answers.do(c.Context(), c.Conn(), func() { s.streamAnswer(c, a, listings, longestAnswer) })
+		s.answers.do(c.Context(), c.Conn(), func() { s.streamAnswer(c, a, listings, release, longestAnswer) })
 		return
-	case !c.ReserveReply(size, func() { s.workers.enqueue(c, func() { s.replyLater(c, a, listings) }) }):
+	case !c.ReserveReply(size, func() { s.workers.enqueue(c, func() { s.replyLater(c, a, listings, release) }) }):
 		return
 	default:
 		if err = a.load(); err == nil {
+			release()
 			c.Reply(a)
 			return
 		}
+	}
+	if outdated(err) {
+		err = errs.Timeout // the write has happened, and a snapshot has replaced the records of its answer
 	}
 	c.FailStatus(status.Convert(toStatus(err)))
 }
 
 // streamAnswer sends a large answer in pieces, on a goroutine of the engine. The listings must
-// be pinned until the call ends.
-func (s *Service) streamAnswer(c *rpc.Call, a *answer, listings []*mvcc.Listing, longest time.Duration) {
+// be pinned. It calls release when they are read.
+func (s *Service) streamAnswer(c *rpc.Call, a *answer, listings []*mvcc.Listing, release func(), longest time.Duration) {
 	c.Stream(func(ctx context.Context, stream *rpc.Stream) error {
+		defer release()
 		w := newWatchdog(stream.Reset, longest)
 		defer w.stop()
 		for _, l := range listings {

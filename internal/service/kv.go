@@ -382,11 +382,11 @@ func (s *Service) answerTxn(c *rpc.Call, r *etcdserverpb.TxnRequest, turn bool) 
 			if err != nil {
 				return err
 			}
-			holdFor(c, release)
-			s.streamAnswer(c, a, listings, longestListing)
+			s.streamAnswer(c, a, listings, holdFor(c, release), longestListing)
 			return nil
 		}
-		if waits = size > smallReply && !c.ReserveReply(size, func() { s.workers.enqueue(c, func() { s.answerTxn(c, r, turn) }) }); waits {
+		// A call with a turn must not wait for room: calls that have reserved the room may wait for its turn.
+		if waits = !turn && size > smallReply && !c.ReserveReply(size, func() { s.workers.enqueue(c, func() { s.answerTxn(c, r, turn) }) }); waits {
 			return nil
 		}
 		if err := a.load(); err != nil {
