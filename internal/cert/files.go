@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -53,17 +54,31 @@ type material struct {
 	pair *tls.Certificate // nil without a pair
 	pool *x509.CertPool   // nil without a CA file
 	crl  *revocations     // nil without a CRL file
+
+	sources map[string]source // by path
 }
 
-// load reads all files. An error names the file and the setting.
-func (f *Files) load() (*material, error) {
-	m := &material{}
+// source is a file as it was read.
+type source struct {
+	content []byte
+	regular bool
+}
+
+// load reads all files. An error names the file and the setting. The parameter previous has the
+// contents that are in use, or is nil at the start.
+func (f *Files) load(previous *material) (*material, error) {
+	m := &material{sources: map[string]source{}}
+	read := func(setting, path string, limit int64) ([]byte, error) {
+		s, err := readSource(setting, path, limit, previous)
+		m.sources[path] = s
+		return s.content, err
+	}
 	if f.Cert != "" {
-		cert, err := readFile(f.CertName, f.Cert, maxFile)
+		cert, err := read(f.CertName, f.Cert, maxFile)
 		if err != nil {
 			return nil, err
 		}
-		key, err := readFile(f.KeyName, f.Key, maxFile)
+		key, err := read(f.KeyName, f.Key, maxFile)
 		if err != nil {
 			return nil, err
 		}
@@ -75,7 +90,7 @@ func (f *Files) load() (*material, error) {
 	}
 	var authorities []*x509.Certificate
 	if f.CA != "" {
-		text, err := readFile(f.CAName, f.CA, maxFile)
+		text, err := read(f.CAName, f.CA, maxFile)
 		if err != nil {
 			return nil, err
 		}
@@ -88,7 +103,7 @@ func (f *Files) load() (*material, error) {
 		}
 	}
 	if f.CRL != "" {
-		content, err := readFile(f.CRLName, f.CRL, maxCRL)
+		content, err := read(f.CRLName, f.CRL, maxCRL)
 		if err != nil {
 			return nil, err
 		}
@@ -119,6 +134,46 @@ const (
 	// maxCRL limits the size of a CRL file. Each revoked certificate takes about 40 bytes.
 	maxCRL = 16 << 20
 )
+
+// readSource reads a file. A reload, for which previous is not nil, has two more rules:
+//
+//   - Only a regular file is opened, because a pipe could block. A pipe that was read at the start
+//     keeps its content.
+//   - A changed file with an incomplete PEM block is an error, because it may be half-written.
+func readSource(setting, path string, limit int64, previous *material) (source, error) {
+	info, err := os.Stat(path)
+	regular := err != nil || info.Mode().IsRegular() // after an error, readFile reports the cause
+	if previous != nil && !regular {
+		if old := previous.sources[path]; !old.regular {
+			return old, nil
+		}
+		return source{}, fmt.Errorf("%s %s: it is not a regular file", setting, path)
+	}
+	content, err := readFile(setting, path, limit)
+	if err != nil {
+		return source{}, err
+	}
+	if previous != nil && !bytes.Equal(content, previous.sources[path].content) && cutShort(content) {
+		return source{}, fmt.Errorf("%s %s: it is damaged: a PEM block in it is incomplete", setting, path)
+	}
+	return source{content, regular}, nil
+}
+
+// cutShort reports whether PEM text has a whole block, and also one that cannot be decoded.
+// pem.Decode skips the latter without an error.
+func cutShort(text []byte) bool {
+	begin := []byte("-----BEGIN ")
+	begun, whole := 0, 0
+	for line := range bytes.Lines(text) {
+		if bytes.HasPrefix(line, begin) || bytes.HasPrefix(begin, line) { // the text may end inside the marker
+			begun++
+		}
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		whole++
+	}
+	return whole > 0 && begun > whole
+}
 
 func readFile(setting, path string, limit int64) ([]byte, error) {
 	file, err := os.Open(path)

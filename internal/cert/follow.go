@@ -20,6 +20,7 @@ type follower struct {
 		seen       stamp // the stamp of the files at the last reading
 		settled    bool  // any later change will have a stamp that differs from seen
 		complaint  string
+		warned     bool // the expiry of the CRL was logged in this generation
 	}
 }
 
@@ -39,18 +40,20 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 		return nil, err
 	}
 	now, seen := time.Now(), f.files.look()
-	good, err := f.files.load()
+	good, err := f.files.load(nil)
 	if err != nil {
 		return nil, err
 	}
 	f.mu.good, f.mu.seen, f.mu.settled = good, seen, !seen.fresh(now)
-	f.warnStale(good, now)
+	f.warnStale(now)
 	return f, nil
 }
 
-// warnStale logs a warning if a CRL is past its NextUpdate. The CRL remains in use.
-func (f *follower) warnStale(m *material, now time.Time) {
-	if due := m.crl.due(); !due.IsZero() && due.Before(now) {
+// warnStale logs a warning if a CRL is past its NextUpdate, once per generation. The CRL remains
+// in use. The caller holds the lock, unless the follower is not shared yet.
+func (f *follower) warnStale(now time.Time) {
+	if due := f.mu.good.crl.due(); !f.mu.warned && !due.IsZero() && due.Before(now) {
+		f.mu.warned = true
 		f.logger.Warn("the CRL has expired and is still in use", zap.String("setting", f.files.CRLName),
 			zap.String("file", f.files.CRL), zap.Time("next-update", due))
 	}
@@ -63,6 +66,7 @@ func (f *follower) now() (m *material, generation int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
+	defer f.warnStale(now) // after any reload
 	if f.made != nil && f.mu.good.pair.Leaf.NotAfter.Before(now) {
 		if err := f.made.ensure(now); err != nil {
 			f.complain(err)
@@ -72,7 +76,7 @@ func (f *follower) now() (m *material, generation int) {
 	if f.mu.settled && seen.same(&f.mu.seen) {
 		return f.mu.good, f.mu.generation
 	}
-	m, err := f.files.load()
+	m, err := f.files.load(f.mu.good)
 	changed := !seen.same(&f.mu.seen)
 	// After an error the files are read again each time, because a change of permissions may
 	// not change the stamp.
@@ -81,10 +85,9 @@ func (f *follower) now() (m *material, generation int) {
 	case err != nil:
 		f.complain(err)
 	case !m.same(f.mu.good):
-		f.mu.good, f.mu.complaint = m, ""
+		f.mu.good, f.mu.complaint, f.mu.warned = m, "", false
 		f.mu.generation++
 		f.logger.Info("reloaded TLS files", zap.Strings("files", f.files.paths()))
-		f.warnStale(m, now)
 	case changed:
 		f.mu.complaint = ""
 	}

@@ -1,0 +1,115 @@
+package cert
+
+import (
+	"crypto/x509"
+	"os"
+	"slices"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+)
+
+func contentOf(t *testing.T, path string) []byte {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	require.NoError(t, err)
+	return content
+}
+
+// A bundle or a chain that ends inside its second block does not replace the whole one.
+func TestReload_RefusesACutBundle(t *testing.T) {
+	ca, other := newAuthority(t, "ca"), newAuthority(t, "other")
+	files := ca.issue("server")
+	second := contentOf(t, other.path("ca"))
+	for _, path := range []string{files.CA, files.Cert} {
+		first := contentOf(t, path)
+		require.NoError(t, os.WriteFile(path, slices.Concat(first, second), 0o600))
+		core, logs := observer.New(zap.InfoLevel)
+		f, err := follow(files, nil, zap.New(core))
+		require.NoError(t, err)
+		for _, n := range []int{100, 3, 15, len(second) - 3} {
+			require.NoError(t, os.WriteFile(path, slices.Concat(first, second[:n]), 0o600))
+			_, generation := f.now()
+			require.Zero(t, generation, "%s with %d bytes of the second block", path, n)
+		}
+		require.Equal(t, []string{"failed to load changed TLS files; keeping the previous ones"}, messages(logs))
+
+		require.NoError(t, os.WriteFile(path, slices.Concat(first, []byte("# -----BEGIN CERTIFICATE-----\n")), 0o600))
+		_, generation := f.now()
+		require.Equal(t, 1, generation, "a comment is not a block")
+	}
+}
+
+// A cut bundle is accepted at the start, and does not prevent the reload of other files.
+func TestReload_KeepsABundleThatWasCutAtTheStart(t *testing.T) {
+	ca := newAuthority(t, "ca")
+	files := ca.issue("server")
+	whole := contentOf(t, files.CA)
+	require.NoError(t, os.WriteFile(files.CA, slices.Concat(whole, whole[:100]), 0o600))
+	f, err := follow(files, nil, nil)
+	require.NoError(t, err)
+	ca.issue("server")
+	_, generation := f.now()
+	require.Equal(t, 1, generation)
+}
+
+// A named pipe is read at the start only. The other files are still reloaded.
+func TestReload_DoesNotOpenAPipe(t *testing.T) {
+	ca, other := newAuthority(t, "ca"), newAuthority(t, "other")
+	files := ca.issue("server")
+	key := contentOf(t, files.Key)
+	files.Key = ca.path("pipe")
+	require.NoError(t, syscall.Mkfifo(files.Key, 0o600))
+	written := make(chan error, 1)
+	go func() { written <- os.WriteFile(files.Key, key, 0o600) }()
+	core, logs := observer.New(zap.InfoLevel)
+	f, err := follow(files, nil, zap.New(core))
+	require.NoError(t, err)
+	require.NoError(t, <-written)
+	generation := func() int {
+		done := make(chan int, 1)
+		go func() { _, g := f.now(); done <- g }()
+		select {
+		case g := <-done:
+			return g
+		case <-time.After(10 * time.Second):
+			require.FailNow(t, "the reload blocks")
+			return 0
+		}
+	}
+	require.Zero(t, generation())
+	require.NoError(t, os.Rename(other.path("ca"), files.CA))
+	require.Equal(t, 1, generation())
+
+	require.NoError(t, os.Remove(files.CA))
+	require.NoError(t, syscall.Mkfifo(files.CA, 0o600))
+	require.Equal(t, 1, generation(), "a pipe does not replace a regular file")
+	require.Equal(t, []string{"reloaded TLS files", "failed to load changed TLS files; keeping the previous ones"}, messages(logs))
+}
+
+// A CRL that expires while it is in use causes one warning. So does the next CRL.
+func TestCRL_WarnsWhenItExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca := newAuthority(t, "ca")
+		files := ca.issue("server")
+		files.CRL = ca.revoke(1)
+		core, logs := observer.New(zap.WarnLevel)
+		f, err := follow(files, nil, zap.New(core))
+		require.NoError(t, err)
+		for round := range 2 {
+			f.now()
+			require.Equal(t, round, logs.Len())
+			time.Sleep(2 * time.Hour)
+			f.now()
+			f.now()
+			require.Equal(t, round+1, logs.FilterMessage("the CRL has expired and is still in use").Len())
+			ca.write("new", crlBlock, ca.list(func(*x509.RevocationList) {}, 2))
+			require.NoError(t, os.Rename(ca.path("new"), files.CRL))
+		}
+	})
+}
