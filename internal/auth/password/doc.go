@@ -22,6 +22,7 @@
 //     with ErrBusy.
 //   - A flood from one address delays a call for another user from another address by two
 //     hashes at most. So does a flood for one user.
+//   - No call starves, even if other calls keep using the turns of both its address and its user.
 //   - A login of an unknown user takes the same queue and the same time as a wrong
 //     password, if the stored hash has the configured cost. So does a password that is too
 //     long. A hash from before a change of the cost can be told apart by its time.

@@ -3,6 +3,9 @@ package password
 // queue holds the waiting calls. A flood of logins comes from few addresses, or it is for few
 // users. So addresses and users take turns: the next call has the oldest waiter.turn.
 //
+// That order alone could starve a call: one backlog uses the turns of its address, and another one
+// those of its user. So the oldest such call (see waiter.overtaken) is skipped maxSkips times at most.
+//
 // The queue is searched from end to end. That takes microseconds, and a hash takes milliseconds.
 type queue struct {
 	waiters   []*waiter // the oldest first
@@ -27,6 +30,7 @@ type waiter struct {
 	from, user          string
 	address, name, pair *group
 	suspect             bool       // the address was refused when the call left the queue
+	skips               int        // pops that skipped the call while it was the oldest overtaken one
 	admitted            chan error // buffered; receives one value, nil if the call may compute
 }
 
@@ -74,12 +78,27 @@ func (q *queue) end(w *waiter) {
 	}
 }
 
+// maxSkips leaves three of four turns to the order of addresses and users.
+const maxSkips = 3
+
 // pop removes and returns the next call, or nil if there is none. If suspects is false, it skips the calls
 // from refused addresses.
 func (q *queue) pop(suspects bool) (next *waiter) {
+	var oldest *waiter // of the overtaken calls
 	for _, w := range q.waiters {
-		if (suspects || !w.address.refused) && (next == nil || w.before(next)) {
+		if !suspects && w.address.refused {
+			continue
+		}
+		if next == nil || w.before(next) {
 			next = w
+		}
+		if w.overtaken() && (oldest == nil || w.pair.turn < oldest.pair.turn) {
+			oldest = w
+		}
+	}
+	if oldest != nil {
+		if oldest.skips++; oldest.skips > maxSkips {
+			next = oldest
 		}
 	}
 	if next == nil {
@@ -100,6 +119,10 @@ func (w *waiter) before(other *waiter) bool {
 
 // turn returns the queue.clock of the last turn of the call's address or user, whichever is later.
 func (w *waiter) turn() int { return max(w.address.turn, w.name.turn) }
+
+// overtaken reports whether both the address and the user of the call have had a turn since its pair
+// had one. A flood from one address, or for one user, does not overtake its own calls.
+func (w *waiter) overtaken() bool { return min(w.address.turn, w.name.turn) > w.pair.turn }
 
 // remove removes a call and reports whether it was there.
 func (q *queue) remove(w *waiter) bool {
