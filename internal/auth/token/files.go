@@ -14,14 +14,20 @@ import (
 	"strings"
 )
 
-// load reads the configured files. An error names the option and the file.
-func (c *Config) load() (*keySet, error) {
+// load reads the configured files at the start. An error names the option and the file.
+func (c *Config) load() (*keySet, error) { return c.loadKeys(false) }
+
+// reload is like load, but refuses a file of public keys with an incomplete PEM block. Such a file
+// may be half-written.
+func (c *Config) reload() (*keySet, error) { return c.loadKeys(true) }
+
+func (c *Config) loadKeys(strict bool) (*keySet, error) {
 	if c.sharesSecret() {
 		return c.loadSecrets()
 	}
 	var keys []key
 	for _, path := range c.PublicKeys {
-		more, err := c.loadPublic(path)
+		more, err := c.loadPublic(path, strict)
 		if err != nil {
 			return nil, err
 		}
@@ -122,12 +128,16 @@ func publicKind(data []byte) string {
 	return ""
 }
 
-// loadPublic reads a PEM file with public keys, or the key of its first certificate.
-func (c *Config) loadPublic(path string) ([]key, error) {
+// loadPublic reads a PEM file with public keys, or the key of its first certificate. If strict is
+// true, an incomplete block is an error.
+func (c *Config) loadPublic(path string, strict bool) ([]key, error) {
 	fail := c.failure("pub-key", path)
 	data, err := readFile(path)
 	if err != nil {
 		return nil, fail(err)
+	}
+	if strict && cutShort(data) {
+		return nil, fail(errors.New("it is damaged: a PEM block in it is incomplete"))
 	}
 	var keys []key
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
@@ -150,6 +160,22 @@ func (c *Config) loadPublic(path string) ([]key, error) {
 		return nil, fail(errors.New("there is no PEM block in it"))
 	}
 	return keys, nil
+}
+
+// cutShort reports whether PEM text has a whole block, and also one that cannot be decoded.
+// pem.Decode skips the latter without an error.
+func cutShort(text []byte) bool {
+	begin := []byte("-----BEGIN ")
+	begun, whole := 0, 0
+	for line := range bytes.Lines(text) {
+		if bytes.HasPrefix(line, begin) || bytes.HasPrefix(begin, line) { // the text may end inside the marker
+			begun++
+		}
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		whole++
+	}
+	return whole > 0 && begun > whole
 }
 
 func parsePublic(block *pem.Block) (any, error) {
