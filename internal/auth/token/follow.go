@@ -36,7 +36,7 @@ func (p *signed) look() {
 		p.follow.complaint = ""
 		return
 	}
-	set, err := p.config.load()
+	set, err := p.config.reload()
 	if err != nil {
 		if err = p.config.named(err); err.Error() != p.follow.complaint {
 			p.follow.complaint = err.Error()
