@@ -95,6 +95,30 @@ func (g *Guard) LastingCredentialOf(a CallInfo) Credential {
 	return c
 }
 
+// AwaitKeyRemoval blocks until the signing key of a lasting credential is removed, and returns
+// errs.InvalidAuthToken. It returns nil if ctx ends first, if the credential has no JWT, or if
+// auth is disabled at the removal.
+func (g *Guard) AwaitKeyRemoval(ctx context.Context, c Credential) error {
+	for t := c.lasting; t != nil && t.KeyRemoved() != nil; {
+		select {
+		case <-t.KeyRemoved():
+		case <-ctx.Done():
+			return nil
+		}
+		v := g.c.View().Auth
+		if !v.Enabled {
+			return nil
+		}
+		// The new keys may accept the token, for example if its key only has another name.
+		known, err := g.validateToken(v, c, true)
+		if err != nil {
+			return err
+		}
+		t = known.token
+	}
+	return nil
+}
+
 // UserName returns the user name of a call with a valid credential, "" for others.
 func (g *Guard) UserName(a CallInfo) string {
 	c := g.CredentialOf(a)

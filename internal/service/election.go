@@ -28,13 +28,13 @@ func (s *Service) campaign(ctx context.Context, stream *rpc.Stream) error {
 	if err := receive(stream, &r); err != nil {
 		return err
 	}
-	ctx, cancel := s.waiting(ctx, stream)
+	ctx, kv, cancel := s.waiting(ctx, stream)
 	defer cancel()
 	lease, err := s.session(ctx, r.Lease)
 	if err != nil {
 		return recipeError(err)
 	}
-	l, header, err := recipe.Campaign(ctx, s.newLocalKV(stream), s.ticket(r.Name, lease, r.Value))
+	l, header, err := recipe.Campaign(ctx, kv, s.ticket(r.Name, lease, r.Value))
 	if err != nil {
 		return recipeError(err)
 	}
@@ -80,10 +80,13 @@ func (s *Service) observe(ctx context.Context, stream *rpc.Stream) error {
 	if err := receive(stream, &r); err != nil {
 		return err
 	}
-	ctx, cancel := s.waiting(ctx, stream)
+	ctx, kv, cancel := s.waiting(ctx, stream)
 	defer cancel()
-	return recipeError(recipe.Observe(ctx, s.newLocalKV(stream), r.Name, func(kv *mvccpb.KeyValue, header *etcdserverpb.ResponseHeader) error {
-		return stream.Send(&electionpb.LeaderResponse{Header: header, Kv: kv})
+	return recipeError(recipe.Observe(ctx, kv, r.Name, func(leader *mvccpb.KeyValue, header *etcdserverpb.ResponseHeader) error {
+		if err := context.Cause(ctx); err != nil {
+			return err // a watch with waiting events does not check ctx
+		}
+		return stream.Send(&electionpb.LeaderResponse{Header: header, Kv: leader})
 	}))
 }
 

@@ -17,17 +17,26 @@ import (
 // sessionTTL is the TTL in seconds of the lease for a caller without one.
 const sessionTTL = 60
 
-// waiting returns the context of a call that may block without limit. The context also ends when
-// the member stops. If the client requires a leader, it ends after leaderlessLooks election
-// timeouts without one. The caller must call cancel.
-func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Context, cancel func()) {
+// waiting returns the context and the KV of a call that may block without limit. The context also
+// ends when the member stops, and when the signing key of the call's token is removed. If the
+// client requires a leader, it ends after leaderlessLooks election timeouts without one. The
+// caller must call cancel.
+func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Context, kv localKV, cancel func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	one := &keepAlive{stream: stream, needsLeader: access.NeedsLeader(stream)}
 	one.cancel = func() { end(one.ended) }
 	if err := s.keepAlives.add(one); err != nil {
 		end(err)
 	}
-	return ctx, func() {
+	kv = s.newLocalKV(stream)
+	if kv.who.HasToken() {
+		s.waits.Go(func() {
+			if err := s.access.AwaitKeyRemoval(ctx, kv.who); err != nil {
+				end(err)
+			}
+		})
+	}
+	return ctx, kv, func() {
 		_ = s.keepAlives.remove(one) // the reason is also the cause of ctx, which the call returns
 		end(nil)
 	}
@@ -81,13 +90,13 @@ func (s *Service) lock(ctx context.Context, stream *rpc.Stream) error {
 	if err := receive(stream, &r); err != nil {
 		return err
 	}
-	ctx, cancel := s.waiting(ctx, stream)
+	ctx, kv, cancel := s.waiting(ctx, stream)
 	defer cancel()
 	lease, err := s.session(ctx, r.Lease)
 	if err != nil {
 		return recipeError(err)
 	}
-	o, err := recipe.Lock(ctx, s.newLocalKV(stream), s.ticket(r.Name, lease, nil))
+	o, err := recipe.Lock(ctx, kv, s.ticket(r.Name, lease, nil))
 	if err != nil {
 		return recipeError(err)
 	}

@@ -41,7 +41,7 @@ type key struct {
 func newKeySet(keys []key, signer int, private any) *keySet {
 	s := &keySet{keys: keys, private: private, era: &era{}, known: newMemory(), refused: &refusals{}}
 	for i := range s.keys {
-		s.keys[i].era = &era{}
+		s.keys[i].era = &era{removed: make(chan struct{})}
 	}
 	if private != nil {
 		s.signer = &s.keys[signer]
@@ -97,8 +97,9 @@ func (s *keySet) keep(before *keySet) {
 func (s *keySet) end(next *keySet) {
 	s.era.over.Store(true)
 	for _, k := range s.keys {
-		if !slices.ContainsFunc(next.keys, k.same) {
-			k.era.over.Store(true)
+		// If a key is in the set twice, both entries may have the same era.
+		if !slices.ContainsFunc(next.keys, k.same) && !k.era.over.Swap(true) {
+			close(k.era.removed)
 		}
 	}
 }

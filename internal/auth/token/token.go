@@ -132,6 +132,8 @@ const dropped = math.MinInt64
 // authentication is switched off.
 type era struct {
 	over atomic.Bool
+	// removed is closed when the era of a key ends. It is nil in other eras.
+	removed chan struct{}
 	// start is the origin of the timestamps of simple tokens. Their life is measured with the
 	// monotonic clock, so a change of the time of day neither ends nor extends it. start is
 	// zero for JWTs, which use Unix time.
@@ -168,6 +170,10 @@ func (t *Token) Good(now time.Time) bool {
 // Withdrawn reports whether the token is invalid regardless of its expiry: the key of a JWT was
 // removed, or, for a simple token, authentication was switched off.
 func (t *Token) Withdrawn() bool { return t.key.over.Load() }
+
+// KeyRemoved returns a channel that is closed when the key of a JWT is removed. It returns nil
+// for a simple token.
+func (t *Token) KeyRemoved() <-chan struct{} { return t.key.removed }
 
 // Account has the stored data of a user in one view.
 type Account struct {
