@@ -271,24 +271,79 @@ func TestALockOutlivesItsToken(t *testing.T) {
 	}
 }
 
-// A client waits for a lock while the signing keys of its token are replaced, as after a
-// theft. It does not get the lock.
-func TestALockDoesNotOutliveTheKeysOfItsToken(t *testing.T) {
-	c := newIsland(t, "jwt", 1)
+// aliceAndRoot starts a member with the given kind of token. alice may read and write the
+// keys that begin with l.
+func aliceAndRoot(t *testing.T, kind string) (c *island, alice, root somebody) {
+	t.Helper()
+	c = newIsland(t, kind, 1)
 	anon := somebody{t, dial(t, c.members[0]), ""}
 	anon.addRole("r", permission(authpb.Permission_READWRITE, "l", "m"))
 	anon.addUser("alice", "pw", "r")
-	root := anon.enable()
-	alice := anon.login("alice", "pw")
-	held, done := waitsForALock(root, alice)
+	root = anon.enable()
+	return c, anon.login("alice", "pw"), root
+}
+
+// keysOfTheLock returns the number of keys in the queue of the lock l.
+func keysOfTheLock(root somebody) int64 {
+	root.t.Helper()
+	return must[pb.RangeResponse](root, "KV/Range", &pb.RangeRequest{Key: []byte("l/"), RangeEnd: []byte("l0"), CountOnly: true}).Count
+}
+
+// A client waits for a lock while the signing keys of its token are replaced, as after a
+// theft. Its call ends while the lock is still held, and its key leaves the queue.
+func TestALockDoesNotOutliveTheKeysOfItsToken(t *testing.T) {
+	c, alice, root := aliceAndRoot(t, "jwt")
+	_, done := waitsForALock(root, alice)
 	c.writeKeys()
-	require.Eventually(t, func() bool {
-		_, err := alice.get("l1")
-		return err != nil
-	}, time.Minute, 10*time.Millisecond)
-	root = anon.login("root", "r")
-	must[lockpb.UnlockResponse](root, "/v3lockpb.Lock/Unlock", &lockpb.UnlockRequest{Key: held.Key})
 	require.ErrorContains(t, <-done, "invalid auth token")
+	root = somebody{t, root.conn, ""}.login("root", "r")
+	require.EqualValues(t, 1, keysOfTheLock(root), "only the key of the holder")
+}
+
+func TestObserve_EndsWhenTheSigningKeyIsRemoved(t *testing.T) {
+	c, alice, root := aliceAndRoot(t, "jwt")
+	must[electionpb.CampaignResponse](root, "/v3electionpb.Election/Campaign", &electionpb.CampaignRequest{Name: []byte("l")})
+	ctx, cancel := context.WithTimeout(alice.with(t.Context()), time.Minute)
+	defer cancel()
+	stream, err := alice.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/v3electionpb.Election/Observe")
+	require.NoError(t, err)
+	require.NoError(t, stream.SendMsg(&electionpb.LeaderRequest{Name: []byte("l")}))
+	require.NoError(t, stream.CloseSend())
+	require.NoError(t, stream.RecvMsg(&electionpb.LeaderResponse{}))
+	c.writeKeys()
+	require.ErrorContains(t, stream.RecvMsg(&electionpb.LeaderResponse{}), "invalid auth token")
+}
+
+// The key of a refused call would otherwise hold the lock for as long as its lease lives.
+func TestLock_LeavesNoKeyAfterANewPassword(t *testing.T) {
+	for _, kind := range []string{"simple", "jwt"} {
+		t.Run(kind, func(t *testing.T) {
+			_, alice, root := aliceAndRoot(t, kind)
+			held, done := waitsForALock(root, alice)
+			must[pb.AuthUserChangePasswordResponse](root, "Auth/UserChangePassword", &pb.AuthUserChangePasswordRequest{Name: "alice", Password: "new"})
+			must[lockpb.UnlockResponse](root, "/v3lockpb.Lock/Unlock", &lockpb.UnlockRequest{Key: held.Key})
+			require.ErrorContains(t, <-done, "invalid auth token")
+			require.Zero(t, keysOfTheLock(root))
+		})
+	}
+}
+
+// The deletion of a refused call's key has only the present permissions of the user.
+func TestLock_DeletesNoKeyWithoutPermission(t *testing.T) {
+	_, alice, root := aliceAndRoot(t, "jwt")
+	_, done := waitsForALock(root, alice)
+	must[pb.AuthUserRevokeRoleResponse](root, "Auth/UserRevokeRole", &pb.AuthUserRevokeRoleRequest{Name: "alice", Role: "r"})
+	require.ErrorContains(t, <-done, "permission denied")
+	require.EqualValues(t, 2, keysOfTheLock(root))
+}
+
+// Tokens end when authentication is disabled, but a waiting call then needs none.
+func TestLock_WaitsOnWhenAuthIsDisabled(t *testing.T) {
+	_, alice, root := aliceAndRoot(t, "simple")
+	held, done := waitsForALock(root, alice)
+	must[pb.AuthDisableResponse](root, "Auth/AuthDisable", &pb.AuthDisableRequest{})
+	must[lockpb.UnlockResponse](somebody{t, root.conn, ""}, "/v3lockpb.Lock/Unlock", &lockpb.UnlockRequest{Key: held.Key})
+	require.NoError(t, <-done)
 }
 
 // Connections that are idle while users change keep no old users and permissions in

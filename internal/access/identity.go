@@ -119,6 +119,16 @@ func (g *Guard) AwaitKeyRemoval(ctx context.Context, c Credential) error {
 	return nil
 }
 
+// WithoutToken returns a credential that names the user of a lasting credential, and stays valid
+// when the token does not. Use it only to undo a write of the same call. Other credentials are
+// returned unchanged.
+func (c Credential) WithoutToken() Credential {
+	if c.lasting == nil {
+		return c
+	}
+	return Credential{name: c.lasting.User, audited: c.audited}
+}
+
 // UserName returns the user name of a call with a valid credential, "" for others.
 func (g *Guard) UserName(a CallInfo) string {
 	c := g.CredentialOf(a)

@@ -25,6 +25,12 @@ type KV interface {
 	Watch(ctx context.Context, key, end []byte, start int64) (Watch, error)
 }
 
+// Leaver is implemented by a KV whose credential may become invalid during a call.
+type Leaver interface {
+	// Leaving returns the KV with which a failed call deletes the key that it has written.
+	Leaving() KV
+}
+
 // Watch is an open watch.
 type Watch interface {
 	// Next blocks until there are events, and returns them in order and without a gap. The
@@ -312,6 +318,9 @@ const leaveTimeout = 5 * time.Second
 func leave(ctx context.Context, kv KV, at *place) {
 	if at.held {
 		return
+	}
+	if l, ok := kv.(Leaver); ok {
+		kv = l.Leaving()
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
