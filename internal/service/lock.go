@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"etcd.alt/api/errs"
@@ -29,8 +30,9 @@ func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Co
 		end(err)
 	}
 	kv = s.newLocalKV(stream)
+	var checking sync.WaitGroup
 	if kv.who.HasToken() {
-		s.waits.Go(func() {
+		checking.Go(func() {
 			if err := s.access.AwaitKeyRemoval(ctx, kv.who); err != nil {
 				end(err)
 			}
@@ -39,6 +41,7 @@ func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Co
 	return ctx, kv, func() {
 		_ = s.keepAlives.remove(one) // the reason is also the cause of ctx, which the call returns
 		end(nil)
+		checking.Wait()
 	}
 }
 
