@@ -233,6 +233,18 @@ func joins(t *testing.T, name string, present []*Config) *Config {
 	return c
 }
 
+func TestJoin_AnswersALeaderWithAnOutdatedAdvertisedURL(t *testing.T) {
+	t.Parallel()
+	configs := clusterOf(t, 1)
+	require.NoError(t, startAll(t, configs)[0].Close())
+	configs[0].InitialAdvertisePeerURLs = mustURLs("http://" + member.FreeAddress(t))
+	first := startAll(t, configs)[0]
+	c := joins(t, "second", configs)
+	_, err := call[etcdserverpb.MemberAddResponse](t, dial(t, first), "Cluster/MemberAdd", &etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(c.ListenPeerURLs)})
+	require.NoError(t, err)
+	require.NoError(t, put(t, dial(t, startAll(t, []*Config{c})[0]), "k", 1))
+}
+
 func TestMembership_AddPromoteAndRemove(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

@@ -33,6 +33,22 @@ type peers struct {
 	copying   atomic.Bool // the state is being sent to a corrupt member
 }
 
+// ownPeerURLs returns the URLs at which a joining member answers this one. Those of the membership come first, because
+// --initial-advertise-peer-urls may be missing or outdated after the first start.
+func (m *Member) ownPeerURLs() []string {
+	self, _ := m.state.View().Members.Get(m.state.Data.Identity.MemberID)
+	advertised, urls := urlStrings(m.config.InitialAdvertisePeerURLs), slices.Clone(self.PeerURLs)
+	for _, u := range advertised {
+		if !slices.Contains(urls, u) {
+			urls = append(urls, u)
+		}
+	}
+	if peer.CheckURLs(urls) != nil {
+		return advertised
+	}
+	return urls
+}
+
 // newPeers returns peers without connections. routineFollow dials the other members.
 func newPeers(m *Member) (*peers, error) {
 	identity := m.state.Data.Identity
@@ -44,7 +60,7 @@ func newPeers(m *Member) (*peers, error) {
 	p.transport, err = peer.New(peer.Config{
 		ID:              identity.MemberID,
 		ClusterID:       identity.ClusterID,
-		PeerURLs:        urlStrings(m.config.InitialAdvertisePeerURLs),
+		PeerURLs:        m.ownPeerURLs(),
 		Version:         version.Server,
 		TLS:             dial,
 		DialTimeout:     time.Second + m.config.ElectionTimeout,

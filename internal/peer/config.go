@@ -89,14 +89,14 @@ func (c *Config) validate() error {
 	case c.Deliver == nil || c.Unreachable == nil || c.SnapshotSent == nil || c.Removed == nil || c.Gone == nil || c.OpenSnapshot == nil || c.ReceiveSnapshot == nil:
 		return errors.New("peer: a function of Config is missing")
 	}
-	return checkURLs(c.PeerURLs)
+	return CheckURLs(c.PeerURLs)
 }
 
 // maxURLs bounds the URLs of one member.
 const maxURLs = 32
 
-// checkURLs returns an error for URLs that cannot be dialed.
-func checkURLs(urls []string) error {
+// CheckURLs returns an error for URLs that cannot be dialed.
+func CheckURLs(urls []string) error {
 	if len(urls) == 0 || len(urls) > maxURLs {
 		return fmt.Errorf("peer: a member must have 1 to %d peer URLs, not %d", maxURLs, len(urls))
 	}

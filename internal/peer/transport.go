@@ -111,7 +111,7 @@ func (t *Transport) spawn(f func()) bool {
 
 // Add connects with a member at these URLs. It does nothing if id is this member's own ID, or was added before.
 func (t *Transport) Add(id uint64, urls []string) error {
-	if err := checkURLs(urls); err != nil {
+	if err := CheckURLs(urls); err != nil {
 		return fmt.Errorf("%w (of member %s)", err, formatID(id))
 	}
 	if id == t.cfg.ID {
@@ -126,7 +126,7 @@ func (t *Transport) Add(id uint64, urls []string) error {
 // AddRemote lets raft answer a sender that this member does not know as a member yet. Only
 // the pipeline is used. At most maxRemotes senders are remembered.
 func (t *Transport) AddRemote(id uint64, urls []string) error {
-	if err := checkURLs(urls); err != nil {
+	if err := CheckURLs(urls); err != nil {
 		return err
 	}
 	if id != 0 && id != t.cfg.ID && !t.cfg.Removed(id) {
@@ -173,7 +173,7 @@ func (t *Transport) Update(id uint64, urls []string) error {
 	if l == nil || l.remote {
 		return t.Add(id, urls)
 	}
-	if err := checkURLs(urls); err != nil {
+	if err := CheckURLs(urls); err != nil {
 		return fmt.Errorf("%w (of member %s)", err, formatID(id))
 	}
 	l.urls.set(urls)
