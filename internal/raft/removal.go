@@ -155,6 +155,9 @@ func (n *Node) prepareRemovalMessages(before []Progress) {
 // reads these fields.
 func (n *Node) tellCommit(candidate *raftpb.Message, term uint64) {
 	known := min(candidate.GetIndex(), n.final)
+	if known == 0 {
+		return // a member that has just joined may have no term, and messages of term 0 are refused
+	}
 	logTerm, err := n.log.Term(known)
 	if isMember(n.conf, n.id) || err != nil {
 		return

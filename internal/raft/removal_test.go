@@ -141,3 +141,18 @@ func TestRemoval_ACandidateLearnsThatItIsCommitted(t *testing.T) {
 	settle(t, left)
 	require.True(t, left.Status().IsLeader)
 }
+
+// A member that has just joined is in no configuration and has no term. The transport of the candidate
+// would refuse a message of term 0.
+func TestPreVote_AtAnEmptyNode(t *testing.T) {
+	n, err := New(Config{ID: 2, ElectionTicks: 10, HeartbeatTicks: 1, PreVote: true})
+	require.NoError(t, err)
+	require.NoError(t, n.Step(&raftpb.Message{
+		Type: raftpb.MsgPreVote.Enum(), From: proto.Uint64(1), To: proto.Uint64(2), Term: proto.Uint64(3), LogTerm: proto.Uint64(2), Index: proto.Uint64(5),
+	}))
+	sent, _, _ := settle(t, n)
+	require.NotEmpty(t, sent)
+	for _, m := range sent {
+		require.NotZero(t, m.GetTerm(), "%v", m.GetType())
+	}
+}
