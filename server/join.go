@@ -22,17 +22,24 @@ import (
 // joinTimeout bounds the time for the answers of the other members.
 const joinTimeout = 20 * time.Second
 
-// join asks the members of --initial-cluster for the member list, and finds this member in it.
+// join asks the members of --initial-cluster for the member list, and finds this member in it. It fails if
+// the lists have different IDs for this member.
 func (m *Member) join(ctx context.Context, named []member.Member, self member.Member) (datadir.Beginning, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	urls := peerurl.NewComparer(net.DefaultResolver.LookupNetIP)
 	var lists []said
 	var why []error
+	var listed listedID
 	err := m.askOthers(ctx, named, self, func(client *peer.Client, s said) (patience time.Duration, err error) {
 		own, _ := urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs) // m.joining reports the error below
 		if err := m.checkNotStarted(s.members, func(p peer.Member) bool { return own >= 0 && p.ID == s.members[own].ID }); err != nil {
 			return 0, err
+		}
+		if own >= 0 {
+			if err := listed.note(s.url, s.members[own].ID); err != nil {
+				return 0, err
+			}
 		}
 		if s.err == nil {
 			s.err = compatible(ctx, client, s.url)
@@ -61,6 +68,23 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 		return datadir.Beginning{}, errors.New("--initial-cluster names no other member to join")
 	}
 	return datadir.Beginning{}, fmt.Errorf("no member of --initial-cluster has answered with the members of the cluster: %w", errors.Join(why...))
+}
+
+// listedID is the ID of this member in the member list from url.
+type listedID struct {
+	url string
+	id  uint64
+}
+
+// note records the ID of this member in the list from url. It returns an error if an earlier list has another ID.
+// A lagging member may still list a removed member with the same peer URLs, and the stored ID never changes.
+func (l *listedID) note(url string, id uint64) error {
+	if l.id != 0 && l.id != id {
+		return fmt.Errorf("the members of --initial-cluster disagree on the ID of this member: %s lists it as %x, and %s lists it as %x; compare with `etcdctl member list`, and start this member again when the member with the outdated list has caught up or is stopped",
+			l.url, l.id, url, id)
+	}
+	*l = listedID{url, id}
+	return nil
 }
 
 // newTimeout bounds the wait for other members to report that this member has started before. Requests to
