@@ -154,6 +154,9 @@ func (m *Machine) Replace(l *Loaded) {
 // View returns the published state.
 func (m *Machine) View() *View { return m.view.Load() }
 
+// MaxLearners returns Options.MaxLearners.
+func (m *Machine) MaxLearners() int { return m.options.MaxLearners }
+
 // Durable returns the index up to which the effects of entries would survive a power cut. Only one goroutine at a time
 // may call it.
 func (m *Machine) Durable() uint64 {

@@ -2,6 +2,7 @@ package member
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -95,6 +96,12 @@ func (v *View) Decide(c *raftpb.ConfChange, maxLearners int) (*View, error) {
 	default:
 		return nil, fmt.Errorf("member: a configuration change of the unknown type %v", t)
 	}
+}
+
+// ExceedsLearners reports whether Decide would refuse to add m with errs.TooManyLearners.
+func (v *View) ExceedsLearners(m Member, maxLearners int) bool {
+	_, err := v.add(m, maxLearners)
+	return errors.Is(err, errs.TooManyLearners)
 }
 
 func (v *View) add(m Member, maxLearners int) (*View, error) {

@@ -48,11 +48,11 @@ func (s *Service) addMember(c *rpc.Call, urls []string, learner bool) {
 		fail(c, err)
 		return
 	}
+	added := member.Member{ID: s.c.Machine.View().Members.NewID(urls, time.Now().Unix()), PeerURLs: urls, Learner: learner}
 	allowed := s.mayAddVoter
 	if learner {
-		allowed = s.mayAddLearner
+		allowed = func() error { return s.mayAddLearner(added) }
 	}
-	added := member.Member{ID: s.c.Machine.View().Members.NewID(urls, time.Now().Unix()), PeerURLs: urls, Learner: learner}
 	change, err := member.Add(added)
 	s.proposeChange(c, change, err, allowed, func(v *member.View) bool {
 		// If another client adds a member with the same URLs in the same second, both members get the same ID.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/internal/member"
 )
 
 // steadyFor is how long a member must have been connected to count for
@@ -31,7 +32,13 @@ func (s *Service) mayAddVoter() error {
 // mayAddLearner treats the learner as a future voter. With StrictReconfig, it returns an error if the
 // connected voters would not form a quorum of the larger cluster. A cluster with a single voter may
 // always add a learner.
-func (s *Service) mayAddLearner() error {
+//
+// It also checks --max-learners, to keep a refused learner out of the log: a replay with a higher limit
+// would accept it. The call has passed a read barrier, so the view has all acknowledged changes.
+func (s *Service) mayAddLearner(m member.Member) error {
+	if s.c.Machine.View().Members.ExceedsLearners(m, s.c.Machine.MaxLearners()) {
+		return errs.TooManyLearners
+	}
 	voters, _ := s.voters(0)
 	if !s.c.StrictReconfig || len(voters) == 1 || s.connected(voters) >= quorumWithOneMore(voters) {
 		return nil
