@@ -55,7 +55,8 @@ func TestQueue_ServesOneCallOfAFloodFirst(t *testing.T) {
 				q.end(q.pop(true))
 			}
 			login := q.push("bob", "good")
-			require.True(t, q.pop(true) == login || q.pop(true) == login)
+			first, second := q.pop(true), q.pop(true)
+			require.True(t, first == login || second == login)
 		}
 	}
 }
