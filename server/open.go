@@ -53,6 +53,7 @@ func (m *Member) openState(ctx context.Context) error {
 				AroundCommit:  m.counts.AroundCommit,
 				BeforeRetry:   func() { time.Sleep(retrySpan) },
 				Pace:          pace,
+				SampleTimeout: func() <-chan time.Time { return time.After(sampleSpan) },
 			},
 			WAL: wal.Options{
 				Salt:         rand.Uint64(),

@@ -13,6 +13,9 @@ const (
 // retrySpan is the pause before the store retries a compaction that has read corrupt data.
 const retrySpan = 10 * time.Millisecond
 
+// sampleSpan limits how long the raft loop waits for the metrics of the storage engine.
+const sampleSpan = 2 * time.Millisecond
+
 // pace returns a function for background work to call between its steps. Only one goroutine may use that function.
 func pace() (rest func()) {
 	began := time.Now()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -34,6 +35,10 @@ type Options struct {
 	// Pace, if set, is called when records are about to be rewritten in the background. The rewrite then calls rest regularly, and rest may
 	// sleep to leave time for requests.
 	Pace func() (rest func())
+
+	// SampleTimeout, if set, is called when a commit begins to wait for the engine's metrics. The commit stops waiting when the returned
+	// channel receives. MayStall then returns true until the metrics arrive.
+	SampleTimeout func() <-chan time.Time
 
 	// OnFatal is called once, when the engine has failed and this member has to stop. Either a background write has failed, for example
 	// on a full disk, or a file is damaged, or the engine has given up. It is called on a goroutine of the engine or of a reader. It must
@@ -90,6 +95,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.CacheBytes == 0 {
 		o.CacheBytes = defaultCacheBytes
+	}
+	if o.SampleTimeout == nil {
+		o.SampleTimeout = func() <-chan time.Time { return nil }
 	}
 	if o.Pace == nil {
 		o.Pace = func() (rest func()) { return nil }

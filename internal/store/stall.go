@@ -3,7 +3,6 @@ package store
 import (
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // stallGauge tracks how close the engine is to stalling writes.
@@ -35,11 +34,8 @@ func (s *Store) sampleBytes() int64 { return int64(s.opts.MemTableBytes / 16) }
 // outdateSample is called when a flush or a compaction has ended, which may have made room. It makes a sample due.
 func (s *Store) outdateSample() { s.stall.unsampled.Store(s.sampleBytes()) }
 
-// sampleWait limits the time that the caller of sample waits.
-const sampleWait = 2 * time.Millisecond
-
 // sample runs measure on a goroutine that closeFiles waits for. The engine returns no metrics while it syncs its
-// manifest, and the raft loop must not wait for that sync. So sample returns after sampleWait at the latest.
+// manifest, and the raft loop must not wait for that sync. So sample waits only as long as Options.SampleTimeout allows.
 func (s *Store) sample() {
 	if s.enter() != nil {
 		return
@@ -56,7 +52,8 @@ func (s *Store) sample() {
 	})
 	select {
 	case <-ended:
-	case <-time.After(sampleWait):
+	case <-s.opts.SampleTimeout():
+	case <-s.death.signal:
 	}
 }
 

@@ -32,7 +32,7 @@ func holdSyncs(t *testing.T, name string) (s *Store, hold func(), entered <-chan
 		}
 		return nil
 	}))
-	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 256 << 10})
+	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 256 << 10, SampleTimeout: func() <-chan time.Time { return time.After(time.Millisecond) }})
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		close(release)

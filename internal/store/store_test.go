@@ -416,7 +416,7 @@ func TestMayStall(t *testing.T) {
 	fs := disk.New()
 	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20})
 	require.NoError(t, err)
-	require.False(t, settledMayStall(s))
+	require.False(t, s.MayStall())
 	hold, entered := make(chan struct{}), make(chan struct{}, 1)
 	var held atomic.Bool
 	stuck := &slowDisk{FS: fs, hold: hold, entered: entered, held: &held}
@@ -427,7 +427,7 @@ func TestMayStall(t *testing.T) {
 	held.Store(true)
 	value := strings.Repeat("v", 10_000)
 	commits := int64(0)
-	for ; !settledMayStall(s); commits++ {
+	for ; !s.MayStall(); commits++ {
 		put(t, s, commits+1, value)
 		require.Less(t, commits, int64(1000))
 	}
@@ -437,7 +437,7 @@ func TestMayStall(t *testing.T) {
 	close(hold)
 	require.NoError(t, s.Flush())
 	put(t, s, commits+1, value)
-	require.Eventually(t, func() bool { return !s.MayStall() }, time.Minute, time.Millisecond)
+	require.False(t, s.MayStall())
 	require.NoError(t, s.Close())
 }
 
