@@ -320,8 +320,8 @@ func (s *keepStream) routineReceive(ctx context.Context, stream grpc.ClientStrea
 	}
 }
 
-// due returns the leases that need a request now, and the time until the next scan. A lease with a pending request is
-// not due, because a stream loses no message.
+// due returns the leases that need a request now, and the time until the next scan. It marks those leases as
+// pending, so the caller must send their requests. A pending lease is not due, because a stream loses no message.
 func (k *keeper) due(now time.Time) (ids []LeaseID, wait time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -13,10 +13,14 @@ var upstreamSegment = regexp.MustCompile(`^[0-9a-f]{16}-[0-9a-f]{16}\.wal$`)
 // upstreamStore is where upstream keeps its keys, below homeDir.
 const upstreamStore = "snap"
 
-// refuseUpstream refuses a directory with data of upstream's etcd. It only warns if this program has its own data
-// there, too: upstream, when started on that data, finds the log and creates no cluster, but leaves an empty store of
-// its own behind. Beside data of the first release, however, upstream can create a cluster; such a directory is
-// refused.
+// refuseUpstream returns an error if the data directory holds data of upstream etcd, or if --wal-dir holds only
+// upstream's log.
+//
+// If the data directory also holds this program's data, upstream's files cause a warning instead. Upstream, when
+// started on that data, creates no cluster and leaves only an empty store.
+//
+// The exception is data in the layout of this program's first release (see released.go). Upstream can create a
+// cluster beside that data, so an upstream log there is an error.
 func (d *directory) refuseUpstream() error {
 	foreign, err := d.upstreamLog(d.fs.PathJoin(d.home, logDir))
 	if err != nil {

@@ -28,8 +28,8 @@ const (
 	maxQueuedBytes     = raft.MaxEntryBytes
 	maxQueuedProposals = 200_000
 	maxQueuedReads     = 200_000
-	// Raft tolerates the loss of messages from other members, although a lost proposal times out. There is room
-	// for the largest message and a few small ones.
+	// Messages from other members are dropped beyond these limits. Raft tolerates the loss, but a dropped
+	// proposal times out. The byte limit fits the largest message and a few small ones.
 	maxQueuedMessages     = 50_000
 	maxQueuedMessageBytes = raft.LargestMessage + 1<<20
 )

@@ -55,8 +55,8 @@ type Hub struct {
 	mu struct {
 		sync.Mutex
 		position int64 // live watchers have got everything up to here
-		// ahead is the last revision that Step is delivering, otherwise position. Step unlocks
-		// the hub meanwhile, so a new watcher is live only if it begins above ahead.
+		// While Step delivers a batch, ahead is the last revision of that batch. Between batches it equals
+		// position. Step unlocks the hub during a delivery, so a new watcher is live only if it starts above ahead.
 		ahead    int64
 		visits   int // watchers visited since the last unlock
 		index    *index

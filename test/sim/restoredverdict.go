@@ -71,9 +71,9 @@ func (r *restoredRun) compare(group []*spot) error {
 	return nil
 }
 
-// explained reports whether the running members may lack a key. A member that had the key must have
-// stopped because of conflicting logs, and no running member may have committed it. A member that
-// only had the entry in its log may replace it.
+// explained reports whether the loss of an acknowledged key is acceptable. That requires two things: at least one
+// member that had the key has stopped because of conflicting logs, and no running member has committed the key.
+// A running member is allowed to overwrite an entry that it has logged but not committed.
 func (r *restoredRun) explained(key string) bool {
 	stopped := false
 	for _, s := range r.sites {
