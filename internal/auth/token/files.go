@@ -15,21 +15,30 @@ import (
 )
 
 // load reads the configured files at the start. An error names the option and the file.
-func (c *Config) load() (*keySet, error) { return c.loadKeys(false) }
+func (c *Config) load() (*keySet, error) { return c.loadKeys(c.PublicKeys) }
 
 // reload is like load, but refuses a file of public keys with an incomplete PEM block. Such a file
-// may be half-written.
-func (c *Config) reload() (*keySet, error) { return c.loadKeys(true) }
+// may be half-written. Files that had such a block in the set before are still accepted, so that they do not
+// prevent the removal of a key.
+func (c *Config) reload(before *keySet) (*keySet, error) { return c.loadKeys(before.cut) }
 
-func (c *Config) loadKeys(strict bool) (*keySet, error) {
+// loadKeys reads the configured files. Those in mayBeCut may have an incomplete PEM block.
+func (c *Config) loadKeys(mayBeCut []string) (*keySet, error) {
 	if c.sharesSecret() {
 		return c.loadSecrets()
 	}
 	var keys []key
+	var cut []string
 	for _, path := range c.PublicKeys {
-		more, err := c.loadPublic(path, strict)
+		more, isCut, err := c.loadPublic(path)
 		if err != nil {
 			return nil, err
+		}
+		if isCut {
+			if !slices.Contains(mayBeCut, path) {
+				return nil, c.failure("pub-key", path)(errors.New("it is damaged: a PEM block in it is incomplete"))
+			}
+			cut = append(cut, path)
 		}
 		keys = append(keys, more...)
 	}
@@ -59,7 +68,7 @@ func (c *Config) loadKeys(strict bool) (*keySet, error) {
 		return nil, fmt.Errorf("there are %d keys in %s, and %d at most", len(keys), strings.Join(c.paths(), ", "), maxKeys)
 	}
 	set := newKeySet(keys, signer, private)
-	set.ignored = ignored
+	set.ignored, set.cut = ignored, cut
 	return set, nil
 }
 
@@ -128,38 +137,34 @@ func publicKind(data []byte) string {
 	return ""
 }
 
-// loadPublic reads a PEM file with public keys, or the key of its first certificate. If strict is
-// true, an incomplete block is an error.
-func (c *Config) loadPublic(path string, strict bool) ([]key, error) {
+// loadPublic reads a PEM file with public keys, or the key of its first certificate. cut reports
+// whether the file also has an incomplete block.
+func (c *Config) loadPublic(path string) (keys []key, cut bool, err error) {
 	fail := c.failure("pub-key", path)
 	data, err := readFile(path)
 	if err != nil {
-		return nil, fail(err)
+		return nil, false, fail(err)
 	}
-	if strict && cutShort(data) {
-		return nil, fail(errors.New("it is damaged: a PEM block in it is incomplete"))
-	}
-	var keys []key
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		public, err := parsePublic(block)
 		if err != nil {
-			return nil, fail(err)
+			return nil, false, fail(err)
 		}
 		k, err := publicKey(public, "", c.SignMethod)
 		if err != nil {
-			return nil, fail(err)
+			return nil, false, fail(err)
 		}
 		if keys = append(keys, k); block.Type == "CERTIFICATE" {
 			break // the rest of the file is the chain of its issuers
 		}
 		if len(keys) > maxKeys {
-			return nil, fail(fmt.Errorf("it holds more than %d keys", maxKeys))
+			return nil, false, fail(fmt.Errorf("it holds more than %d keys", maxKeys))
 		}
 	}
 	if len(keys) == 0 {
-		return nil, fail(errors.New("there is no PEM block in it"))
+		return nil, false, fail(errors.New("there is no PEM block in it"))
 	}
-	return keys, nil
+	return keys, cutShort(data), nil
 }
 
 // cutShort reports whether PEM text has a whole block, and also one that cannot be decoded.

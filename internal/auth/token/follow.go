@@ -36,7 +36,8 @@ func (p *signed) look() {
 		p.follow.complaint = ""
 		return
 	}
-	set, err := p.config.reload()
+	old := p.set.Load()
+	set, err := p.config.reload(old)
 	if err != nil {
 		if err = p.config.named(err); err.Error() != p.follow.complaint {
 			p.follow.complaint = err.Error()
@@ -46,7 +47,6 @@ func (p *signed) look() {
 	}
 	p.follow.seen, p.follow.complaint = seen, ""
 	p.warnIgnored(set)
-	old := p.set.Load()
 	if set.same(old) {
 		return
 	}
