@@ -80,7 +80,7 @@ func (r *Core) upkeep() error {
 
 // upkeepFlush starts a flush if the store is too far behind the log. While the apply stage runs, the flush is left to it.
 func (r *Core) upkeepFlush(applied, durable uint64) error {
-	behind := applied-max(durable, r.flushedEntry) > unflushedEntries || (applied > durable && r.appends.written-r.flushedAt > unflushedBytes)
+	behind := applied > max(durable, r.flushedEntry)+unflushedEntries || (applied > durable && r.appends.written-r.flushedAt > unflushedBytes)
 	if behind {
 		r.flushedAt, r.flushedEntry = r.appends.written, applied
 		r.flushDue.Store(true)
