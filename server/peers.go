@@ -33,12 +33,16 @@ type peers struct {
 	copying   atomic.Bool // the state is being sent to a corrupt member
 }
 
-// ownPeerURLs returns the URLs at which a joining member answers this one. Those of the membership come first, because
-// --initial-advertise-peer-urls may be missing or outdated after the first start.
+// ownPeerURLs returns the URLs at which a joining member answers this one, in the order in which it tries them. They
+// include those of the membership, because --initial-advertise-peer-urls may be missing or outdated after the first start.
 func (m *Member) ownPeerURLs() []string {
 	self, _ := m.state.View().Members.Get(m.state.Data.Identity.MemberID)
-	advertised, urls := urlStrings(m.config.InitialAdvertisePeerURLs), slices.Clone(self.PeerURLs)
-	for _, u := range advertised {
+	advertised := urlStrings(m.config.InitialAdvertisePeerURLs)
+	var urls []string
+	if !slices.Equal(advertised, urlStrings(Default().InitialAdvertisePeerURLs)) {
+		urls = slices.Clone(advertised)
+	}
+	for _, u := range self.PeerURLs {
 		if !slices.Contains(urls, u) {
 			urls = append(urls, u)
 		}
