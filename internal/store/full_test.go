@@ -114,7 +114,7 @@ func TestDiskBytes_EndsAfterAFailedWriteOfTheManifest(t *testing.T) {
 	var armed atomic.Bool
 	begun, failing := make(chan struct{}), make(chan struct{})
 	var once sync.Once
-	s, err := Open(Options{Dir: testDir, DisableAutomaticCompactions: true, FS: errorfs.Wrap(disk.New(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	s, err := Open(Options{SampleTimeout: shortWait, Dir: testDir, DisableAutomaticCompactions: true, FS: errorfs.Wrap(disk.New(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if !armed.Load() || op.Kind != errorfs.OpFileWrite || !strings.Contains(op.Path, "MANIFEST") {
 			return nil
 		}

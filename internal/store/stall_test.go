@@ -12,6 +12,9 @@ import (
 	"etcd.alt/test/sim/disk"
 )
 
+// shortWait is Options.SampleTimeout for tests that block the manifest.
+func shortWait() <-chan time.Time { return time.After(time.Millisecond) }
+
 // settledMayStall returns MayStall after all samples have ended.
 func settledMayStall(s *Store) bool {
 	s.stall.samplers.Wait()
@@ -32,7 +35,7 @@ func holdSyncs(t *testing.T, name string) (s *Store, hold func(), entered <-chan
 		}
 		return nil
 	}))
-	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 256 << 10, SampleTimeout: func() <-chan time.Time { return time.After(time.Millisecond) }})
+	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 256 << 10, SampleTimeout: shortWait})
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		close(release)
