@@ -153,15 +153,15 @@ func readSource(setting, path string, limit int64, previous *material) (source, 
 	if err != nil {
 		return source{}, err
 	}
-	if previous != nil && !bytes.Equal(content, previous.sources[path].content) && cutShort(content) {
+	if previous != nil && !bytes.Equal(content, previous.sources[path].content) && CutShort(content) {
 		return source{}, fmt.Errorf("%s %s: it is damaged: a PEM block in it is incomplete", setting, path)
 	}
 	return source{content, regular}, nil
 }
 
-// cutShort reports whether PEM text has a whole block, and also one that cannot be decoded.
+// CutShort reports whether PEM text has a whole block, and also one that cannot be decoded.
 // pem.Decode skips the latter without an error.
-func cutShort(text []byte) bool {
+func CutShort(text []byte) bool {
 	begin := []byte("-----BEGIN ")
 	begun, whole := 0, 0
 	for line := range bytes.Lines(text) {

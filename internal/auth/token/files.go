@@ -12,6 +12,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"etcd.alt/internal/cert"
 )
 
 // load reads the configured files at the start. An error names the option and the file.
@@ -164,23 +166,7 @@ func (c *Config) loadPublic(path string) (keys []key, cut bool, err error) {
 	if len(keys) == 0 {
 		return nil, false, fail(errors.New("there is no PEM block in it"))
 	}
-	return keys, cutShort(data), nil
-}
-
-// cutShort reports whether PEM text has a whole block, and also one that cannot be decoded.
-// pem.Decode skips the latter without an error.
-func cutShort(text []byte) bool {
-	begin := []byte("-----BEGIN ")
-	begun, whole := 0, 0
-	for line := range bytes.Lines(text) {
-		if bytes.HasPrefix(line, begin) || bytes.HasPrefix(begin, line) { // the text may end inside the marker
-			begun++
-		}
-	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		whole++
-	}
-	return whole > 0 && begun > whole
+	return keys, cert.CutShort(data), nil
 }
 
 func parsePublic(block *pem.Block) (any, error) {
