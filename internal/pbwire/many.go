@@ -32,9 +32,9 @@ func TouchesMany(request []byte) bool {
 	err := eachField(request, func(field protowire.Number, value []byte) error {
 		switch field {
 		case fieldRequestRange, fieldRequestDelete:
-			return refuseField(value, fieldRangeEnd)
+			return findField(value, fieldRangeEnd)
 		case fieldRequestTxn:
-			return eachField(value, refuseManyInTxn)
+			return eachField(value, findManyInTxn)
 		case fieldRequestRevoke:
 			return errMany
 		}
@@ -43,15 +43,15 @@ func TouchesMany(request []byte) bool {
 	return err != nil
 }
 
-// refuseManyInTxn returns errMany if a field of a TxnRequest may touch many keys.
-func refuseManyInTxn(field protowire.Number, value []byte) error {
+// findManyInTxn returns errMany if a field of a TxnRequest may touch many keys.
+func findManyInTxn(field protowire.Number, value []byte) error {
 	if field == fieldCompare {
-		return refuseField(value, fieldCompareEnd)
+		return findField(value, fieldCompareEnd)
 	}
 	return eachField(value, func(field protowire.Number, op []byte) error {
 		switch field {
 		case fieldOpRange, fieldOpDelete:
-			return refuseField(op, fieldRangeEnd)
+			return findField(op, fieldRangeEnd)
 		case fieldTxn:
 			return errMany
 		}
@@ -59,8 +59,8 @@ func refuseManyInTxn(field protowire.Number, value []byte) error {
 	})
 }
 
-// refuseField returns errMany if a message has a length-delimited field with this number.
-func refuseField(message []byte, number protowire.Number) error {
+// findField returns errMany if a message has a length-delimited field with this number.
+func findField(message []byte, number protowire.Number) error {
 	return eachField(message, func(field protowire.Number, _ []byte) error {
 		if field == number {
 			return errMany
