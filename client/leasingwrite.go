@@ -151,7 +151,7 @@ func (w ownWrite) created(end []byte) int64 {
 }
 
 // beginWrite drops the cached values of the single keys among spans; it skips ranges. It returns a write for each
-// of those keys whose leasing key this client owns.
+// of those keys that this client has leased.
 func (l *leasing) beginWrite(spans []span) map[string]ownWrite {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -29,8 +29,8 @@ func (m *Member) waitServing(ctx context.Context) error {
 }
 
 // sayWaiting logs why clients must wait. If there is no leader, it also logs the last term and index of
-// the raft log: after the loss of a majority, an operator should continue with the member whose log is
-// most up to date.
+// the raft log: after the loss of a majority, an operator should continue with the member that has the
+// most recent log.
 func (m *Member) sayWaiting() {
 	s := m.replica.Status()
 	fields := []zap.Field{

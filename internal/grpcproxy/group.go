@@ -191,8 +191,8 @@ func (g *group) headerLocked() header {
 	return h
 }
 
-// pushLocked sends a response regardless of the stream's backlog. It is for responses whose number the client's requests
-// bound: answers and cancellations.
+// pushLocked sends a response regardless of the stream's backlog. It is for answers and cancellations: the
+// client's requests bound their number.
 func (g *group) pushLocked(cs *clientStream, id int64, r *response) {
 	g.offerLocked(cs, id, r.body(), 1<<62)
 }

@@ -15,7 +15,7 @@ import (
 // The revisions of a member that lags, and of its cluster.
 const staleRevision, currentRevision = 5, 9
 
-// laggingClient returns a client of a proxy whose member answers serializable reads at staleRevision, and other
+// laggingClient returns a client of a proxy. Its member answers serializable reads at staleRevision, and other
 // requests at currentRevision. calls counts the requests at the member.
 func laggingClient(t *testing.T, ordered bool) (c *client.Client, calls *atomic.Int64) {
 	calls = new(atomic.Int64)

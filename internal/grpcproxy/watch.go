@@ -80,8 +80,8 @@ func (ws *watches) forgetLocked(g *group) {
 }
 
 const (
-	// budget limits the bytes of events and progress notifications queued on a client's stream. A watcher whose events
-	// do not fit lags, and catches up later. A response of any size is accepted if at most half of the budget is used,
+	// budget limits the bytes of events and progress notifications queued on a client's stream. If its events do not
+	// fit, a watcher lags and catches up later. A response of any size is accepted if at most half of the budget is used,
 	// or if it continues a fragmented one. controlBytes is extra room for answers to the client's requests. As long as
 	// the backlog exceeds the sum of both, no request is read.
 	budget, controlBytes = 256 << 10, 64 << 10

@@ -1,5 +1,5 @@
-// Package pbwire encodes parts of protobuf messages by hand, for frequent responses. It also checks
-// the nesting of a transaction before it is decoded.
+// Package pbwire encodes parts of protobuf messages by hand, for frequent responses. It also inspects
+// requests before they are decoded: the nesting of a transaction, and whether a request may touch many keys.
 package pbwire
 
 import "google.golang.org/protobuf/encoding/protowire"

@@ -25,7 +25,7 @@ type KV interface {
 	Watch(ctx context.Context, key, end []byte, start int64) (Watch, error)
 }
 
-// Leaver is implemented by a KV whose credential may become invalid during a call.
+// Leaver is implemented by a KV with a credential that may become invalid during a call.
 type Leaver interface {
 	// Leaving returns the KV with which a failed call deletes the key that it has written.
 	Leaving() KV

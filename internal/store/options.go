@@ -36,8 +36,8 @@ type Options struct {
 	// sleep to leave time for requests.
 	Pace func() (rest func())
 
-	// SampleTimeout, if set, is called when a commit begins to wait for the engine's metrics. The commit stops waiting when the returned
-	// channel receives. MayStall then returns true until the metrics arrive.
+	// SampleTimeout, if set, is called when a commit, a flush or MayStall begins to wait for the engine's metrics. The wait ends when the
+	// returned channel receives. MayStall then returns true until the metrics arrive. Without SampleTimeout the wait has no limit.
 	SampleTimeout func() <-chan time.Time
 
 	// OnFatal is called once, when the engine has failed and this member has to stop. Either a background write has failed, for example
@@ -210,7 +210,7 @@ func (s *Store) compactionEnded(info pebble.CompactionInfo) {
 	}
 }
 
-// fatal marks the store as dead and never returns, which blocks the engine's goroutine whose write has failed. If
+// fatal marks the store as dead and never returns. A goroutine of the engine calls it after a failed write. If
 // fatal returned, the engine would exit the process, or repeat a failed flush a hundred thousand times a second.
 func (s *Store) fatal(err error) {
 	if !s.stuck.Swap(true) {

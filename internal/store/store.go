@@ -181,7 +181,7 @@ func (s *Store) committed(bytes int) error {
 
 // StartFlush starts a flush of all committed batches, and does not wait for it. Options.OnFlush is
 // called when the flush ends. StartFlush does nothing if there was no commit since the last flush.
-// If MayStall is true, it may block like Commit.
+// If MayStall is true, it may block like Commit. It also waits for a sample; see Options.SampleTimeout.
 func (s *Store) StartFlush() error {
 	if err := s.alive(); err != nil || !s.dirty.Load() {
 		return err

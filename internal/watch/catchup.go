@@ -302,7 +302,7 @@ func (s *Stream) tell(f *finding, next int64) {
 	}
 }
 
-// withinReach cancels the watchers of the batch that do not allow fragments and whose events exceed Hub.largest
+// withinReach cancels a watcher of the batch if it does not allow fragments and its events exceed Hub.largest
 // bytes. It returns the other watchers of the batch.
 func (s *Stream) withinReach(b *batch) []*watcher {
 	if len(b.arena) <= s.h.largest {
