@@ -382,7 +382,7 @@ func (b *suite) probes(ctx context.Context, s *server) (p999, longest figure, er
 		return p999, longest, err
 	}
 	b.quiet(ctx)
-	quiet, err := b.probe(ctx, s, rate*seconds, nil)
+	quiet, err := b.probe(ctx, s, rate*seconds, func() error { return nil })
 	if err != nil {
 		return p999, longest, err
 	}
@@ -391,20 +391,14 @@ func (b *suite) probes(ctx context.Context, s *server) (p999, longest figure, er
 		return p999, longest, err
 	}
 	defer d.close()
-	compacted := make(chan error, 1)
-	took, err := b.probe(ctx, s, rate*seconds, func() {
-		go func() {
-			res, err := get(ctx, d.conns[0], &etcdserverpb.RangeRequest{Key: []byte{0}, CountOnly: true})
-			if err == nil {
-				err = d.conns[0].Invoke(ctx, compactMethod, &etcdserverpb.CompactionRequest{Revision: res.Header.Revision, Physical: true}, &etcdserverpb.CompactionResponse{})
-			}
-			compacted <- err
-		}()
+	took, err := b.probe(ctx, s, rate*seconds, func() error {
+		res, err := get(ctx, d.conns[0], &etcdserverpb.RangeRequest{Key: []byte{0}, CountOnly: true})
+		if err != nil {
+			return err
+		}
+		return d.conns[0].Invoke(ctx, compactMethod, &etcdserverpb.CompactionRequest{Revision: res.Header.Revision, Physical: true}, &etcdserverpb.CompactionResponse{})
 	})
 	if err != nil {
-		return p999, longest, err
-	}
-	if err := <-compacted; err != nil {
 		return p999, longest, err
 	}
 	p999.Values = []float64{took[len(took)*999/1000].Seconds() * 1e3}
@@ -413,9 +407,9 @@ func (b *suite) probes(ctx context.Context, s *server) (p999, longest figure, er
 	return p999, longest, nil
 }
 
-// probe makes n calls, one every millisecond, calls begin after the first tenth, and returns
-// the durations, sorted.
-func (b *suite) probe(ctx context.Context, s *server, n int, begin func()) ([]time.Duration, error) {
+// probe makes a call every millisecond, and returns the durations, sorted. After n/10 calls it runs work beside them.
+// It makes at least n calls, and n/5 after the end of work, because the server may go on in the background.
+func (b *suite) probe(ctx context.Context, s *server, n int, work func() error) ([]time.Duration, error) {
 	d, err := dial(s.addr, 4, 1)
 	if err != nil {
 		return nil, err
@@ -423,14 +417,25 @@ func (b *suite) probe(ctx context.Context, s *server, n int, begin func()) ([]ti
 	defer d.close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	took := make([]time.Duration, n)
+	var mu sync.Mutex
+	var took []time.Duration
 	var calls sync.WaitGroup
+	var working atomic.Bool
 	start := time.Now()
-	for i := range n {
+	for i, end := 0, n; i < end && ctx.Err() == nil; i++ {
 		due := start.Add(time.Duration(i) * time.Millisecond)
 		time.Sleep(time.Until(due))
-		if i == n/10 && begin != nil {
-			begin()
+		if i == n/10 {
+			working.Store(true)
+			calls.Go(func() {
+				if err := work(); err != nil {
+					cancel(err)
+				}
+				working.Store(false)
+			})
+		}
+		if working.Load() {
+			end = max(end, i+n/5)
 		}
 		calls.Go(func() {
 			k := rand.IntN(b.keys)
@@ -441,7 +446,9 @@ func (b *suite) probe(ctx context.Context, s *server, n int, begin func()) ([]ti
 			} else {
 				err = getOne(ctx, conn, &etcdserverpb.RangeRequest{Key: key(k)})
 			}
-			took[i] = time.Since(due)
+			mu.Lock()
+			took = append(took, time.Since(due))
+			mu.Unlock()
 			if err != nil {
 				cancel(err)
 			}

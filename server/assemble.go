@@ -91,6 +91,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		OnBecomeLeader: m.leases.OnBecomeLeader,
 		Retained:       m.retained,
 		Unbounded:      pbwire.TouchesMany,
+		Rest:           func(resume func()) { time.AfterFunc(restSpan, resume) },
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),
 		RequestTicks:   int64((requestTimeout + 2*c.ElectionTimeout) / c.HeartbeatInterval),
 		RetryTicks:     int64(max(readRetry/c.HeartbeatInterval, 1)),

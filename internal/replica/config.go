@@ -44,6 +44,10 @@ type Config struct {
 	// Unbounded, if set, reports whether the time to apply a request can grow with the size of the state. The apply
 	// stage applies such a request, so that the loop keeps sending heartbeats.
 	Unbounded func(request []byte) bool
+	// Rest, if set, is called after each millisecond of sweeping. It must not block, and must arrange that resume is
+	// called a moment later, on any goroutine. Until then the loop does not sweep. Without rests the loop never sleeps
+	// during a sweep, and Go's scheduler polls the network only every 10 ms if its other processors are busy, too.
+	Rest func(resume func())
 	// SlowAppend is how long an append may take before a leader transfers its leadership; 0
 	// disables that.
 	SlowAppend time.Duration

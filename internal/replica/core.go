@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -45,6 +46,7 @@ type Core struct {
 	install  install
 	offered  []*raftpb.SnapshotMetadata // snapshots that were given to raft
 	copy     checkpoint
+	sweptFor time.Duration // time in State.Sweep since the last rest
 
 	removal     *removal // the request that removed this member, until it is answered
 	removedAt   int64    // tick at which the member was removed, or learned of it
@@ -65,6 +67,7 @@ type Core struct {
 	releasable    atomic.Uint64 // last entry that the log may delete; reset to 0 by release
 	flushDue      atomic.Bool   // the loop or the apply stage must flush the state
 	prepareFailed atomic.Bool
+	resting       atomic.Bool // the loop does not sweep; see Config.Rest
 }
 
 // NewCore builds a Core. The Core takes ownership of c.Node and c.Log.
@@ -167,22 +170,6 @@ func (r *Core) work() (bool, error) {
 		r.c.OnAnswered()
 	}
 	return true, nil
-}
-
-// sweep does a slice of the state's background work if the apply stage is idle. If there is
-// more, it wakes the loop again, so that requests are processed in between.
-func (r *Core) sweep() error {
-	if r.applying > 0 || r.install.running || r.c.State.Busy() {
-		return nil
-	}
-	more, err := r.c.State.Sweep()
-	if err != nil {
-		return fmt.Errorf("replica: %w", err)
-	}
-	if more {
-		r.inbox.kick()
-	}
-	return nil
 }
 
 // step processes the batch from the inbox.

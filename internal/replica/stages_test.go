@@ -22,6 +22,7 @@ type stepped struct {
 	waiting         []func() // tasks of the stages
 	durable         uint64
 	sweeps, flushes int
+	garbage         int      // the number of sweeps until none is left
 	dropped         []uint64 // indexes of snapshots
 }
 
@@ -87,7 +88,7 @@ func (s *steppedState) Apply([]*raftpb.Entry, func(uint64) bool, func(uint64, an
 }
 func (s *steppedState) Durable() uint64                        { return s.durable }
 func (s *steppedState) Busy() bool                             { return false }
-func (s *steppedState) Sweep() (bool, error)                   { s.sweeps++; return false, nil }
+func (s *steppedState) Sweep() (bool, error)                   { s.sweeps++; return s.sweeps < s.garbage, nil }
 func (s *steppedState) Flush() error                           { s.flushes++; return nil }
 func (s *steppedState) Install(*raftpb.SnapshotMetadata) error { return nil }
 func (s *steppedState) Drop(m *raftpb.SnapshotMetadata)        { s.dropped = append(s.dropped, m.GetIndex()) }
@@ -135,4 +136,24 @@ func TestApplyStage_SweepsAndFlushesWhileItIsNeverIdle(t *testing.T) {
 	f.runStages()
 	require.Positive(t, f.sweeps)
 	require.Equal(t, 1, f.flushes)
+}
+
+func TestSweep_RestsAfterEachMillisecond(t *testing.T) {
+	f := newStepped(t)
+	f.core.c.Now = func() time.Duration { return time.Duration(f.sweeps) * sweepSpan / 2 }
+	var resume func()
+	f.core.c.Rest = func(r func()) { resume = r }
+	f.sweeps, f.garbage = 0, 100
+	for range 10 {
+		require.NoError(t, f.core.Turn())
+	}
+	require.Equal(t, 2, f.sweeps)
+
+	<-f.core.inbox.wake
+	resume()
+	require.Len(t, f.core.inbox.wake, 1, "the end of the rest wakes the loop")
+	for range 10 {
+		require.NoError(t, f.core.Turn())
+	}
+	require.Equal(t, 4, f.sweeps)
 }
