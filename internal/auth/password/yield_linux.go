@@ -18,11 +18,15 @@ const (
 	// mostAway limits the time that a hash leaves to other threads, as a multiple of its own
 	// running time. So a hash gets a quarter of a busy CPU.
 	mostAway = 3
+	// quietSpan is the time between two yields while there are no requests. Yields keep the monitor of Go's
+	// scheduler awake, which takes CPU time from the hashes.
+	quietSpan = 2 * time.Millisecond
 )
 
 // yields is the state that yield keeps between the rounds of one hash.
 type yields struct {
 	next time.Time // the hash keeps the CPU until then
+	last time.Time // of the last yield
 }
 
 // yield lets other threads that wait for this CPU run first, and sleeps briefly if one of them ran.
@@ -43,9 +47,14 @@ func (y *yields) yield(requests *activity) {
 	if began.Before(y.next) {
 		return
 	}
+	busy := requests.recent(began)
+	if !busy && began.Sub(y.last) < quietSpan {
+		return
+	}
+	y.last = began
 	_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0)
 	if time.Since(began) > crowded {
-		if requests.recent(began) {
+		if busy {
 			time.Sleep(rest)
 		}
 		now := time.Now()
