@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -16,48 +17,27 @@ type loaded struct {
 	version *version
 }
 
-// part holds the versions that one goroutine has read.
-type part struct {
-	pages   [][]loaded // in the order of their revisions; all but the last are full
-	garbage []loaded   // tombstones, and versions that replace an older one
-}
+// pages has versions in the order of their revisions. A single list would be copied as it grows. No page is empty.
+type pages [][]loaded
 
-// partPage is how many versions a page has. A single list would be copied as it grows.
-const partPage = 1 << 14
+// pageVersions is the number of versions for which memory is allocated at a time.
+const pageVersions = 1 << 14
 
-func (p *part) add(l loaded) {
-	last := len(p.pages) - 1
-	if last < 0 || len(p.pages[last]) == partPage {
-		p.pages = append(p.pages, make([]loaded, 0, partPage))
-		last++
+func (p pages) len() (n int) {
+	for _, page := range p {
+		n += len(page)
 	}
-	p.pages[last] = append(p.pages[last], l)
+	return n
 }
 
-func (p *part) len() int {
-	if len(p.pages) == 0 {
-		return 0
-	}
-	return (len(p.pages)-1)*partPage + len(p.pages[len(p.pages)-1])
-}
-
-func (p *part) all() iter.Seq[loaded] {
+func (p pages) all() iter.Seq[loaded] {
 	return func(yield func(loaded) bool) {
-		for _, page := range p.pages {
+		for _, page := range p {
 			for _, l := range page {
 				if !yield(l) {
 					return
 				}
 			}
-		}
-	}
-}
-
-// findGarbage fills garbage, once the versions of each key are chained.
-func (p *part) findGarbage() {
-	for l := range p.all() {
-		if l.version.older.Load() != nil || !l.version.live() {
-			p.garbage = append(p.garbage, l)
 		}
 	}
 }
@@ -68,12 +48,12 @@ func compareRevisions(a, b *version) int { return a.revision().Compare(b.revisio
 // revisions. Then one goroutine for each range of keys sorts its versions, chains those of a key,
 // and makes the leaves of the tree.
 func (u *Update) readIndex() error {
-	parts, err := u.readVersions()
+	versions, readers, err := u.readVersions()
 	if err != nil {
 		return err
 	}
-	ranges := splitKeys(parts)
-	beside(len(ranges), func(i int) { ranges[i].load(parts, u.keyspace.writer) })
+	ranges := splitKeys(versions, readers)
+	beside(len(ranges), func(i int) { ranges[i].load(versions, len(ranges), u.keyspace.writer) })
 	b := builder{w: u.keyspace.writer}
 	for i := range ranges {
 		b.level = append(b.level, ranges[i].leaves.level...)
@@ -81,8 +61,7 @@ func (u *Update) readIndex() error {
 		u.inUse += ranges[i].inUse
 	}
 	b.finish()
-	beside(len(parts), func(i int) { parts[i].findGarbage() })
-	for l := range garbageByRevision(parts) {
+	for l := range versions.all() {
 		u.garbage.push(l.key, l.version, l.version.older.Load())
 	}
 	return nil
@@ -101,18 +80,19 @@ func beside(n int, do func(i int)) {
 // loaded.
 const loadPiece = 1 << 16
 
-// readVersions reads all entries. If there are many, it uses one goroutine for each processor.
-func (u *Update) readVersions() ([]*part, error) {
+// readVersions reads all entries. If there are many, it uses one goroutine for each processor. It also returns the
+// number of goroutines.
+func (u *Update) readVersions() (pages, int, error) {
 	first := u.keyspace.store.Entries(store.Revision{}, store.Revision{})
 	base := int64(0)
 	if first.Next() {
 		base = first.Revision().Main / loadPiece
 	}
 	if err := first.Close(); err != nil {
-		return nil, fmt.Errorf("mvcc: read the index: %w", err)
+		return nil, 0, fmt.Errorf("mvcc: read the index: %w", err)
 	}
 	pieces := max(u.revision/loadPiece-base, 0) + 1
-	parts := make([]*part, min(int64(runtime.GOMAXPROCS(0)), pieces))
+	parts := make([]pages, min(int64(runtime.GOMAXPROCS(0)), pieces))
 	errs := make([]error, len(parts))
 	var next atomic.Int64
 	beside(len(parts), func(i int) {
@@ -129,15 +109,17 @@ func (u *Update) readVersions() ([]*part, error) {
 			errs[i] = r.read(store.Revision{Main: (base + piece) * loadPiece}, to)
 		}
 		_ = r.counter.Close() // files that were only read
-		parts[i] = &r.part
+		parts[i] = r.pages
 	})
 	for _, err := range errs {
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 	}
 	u.keyspace.store.Counted()
-	return parts, nil
+	versions := slices.Concat(parts...)
+	slices.SortFunc(versions, func(a, b []loaded) int { return compareRevisions(a[0].version, b[0].version) })
+	return versions, len(parts), nil
 }
 
 // keySlab is the size of an allocation for keys while the index is loaded.
@@ -147,7 +129,8 @@ const keySlab = 64 << 10
 type indexReader struct {
 	store   *store.Store
 	counter *store.Counter
-	part    part
+	pages   pages
+	page    []loaded // not in pages yet
 	keys    []byte
 }
 
@@ -170,12 +153,24 @@ func (r *indexReader) read(from, to store.Revision) error {
 			size = fieldSize(len(key))
 		}
 		r.counter.Add(rev, size)
-		r.part.add(loaded{r.keep(key), v})
+		if len(r.page) == cap(r.page) {
+			r.endPage()
+			r.page = make([]loaded, 0, pageVersions)
+		}
+		r.page = append(r.page, loaded{r.keep(key), v})
 	}
+	r.endPage() // another reader may have the next revisions
 	if err := entries.Close(); err != nil {
 		return fmt.Errorf("mvcc: read the index: %w", err)
 	}
 	return nil
+}
+
+// endPage adds the present page to pages. The next page uses the rest of its memory.
+func (r *indexReader) endPage() {
+	if n := len(r.page); n > 0 {
+		r.pages, r.page = append(r.pages, r.page[:n:n]), r.page[n:]
+	}
 }
 
 // keep copies key into memory that lasts until the tree is built.
@@ -186,29 +181,6 @@ func (r *indexReader) keep(key []byte) string {
 	begin := len(r.keys)
 	r.keys = append(r.keys, key...)
 	return view(r.keys[begin:])
-}
-
-// garbageByRevision yields the garbage of all parts in the order of the revisions.
-func garbageByRevision(parts []*part) iter.Seq[loaded] {
-	return func(yield func(loaded) bool) {
-		next := make([]int, len(parts))
-		for {
-			var least loaded
-			from := -1
-			for i, p := range parts {
-				if next[i] == len(p.garbage) {
-					continue
-				}
-				if one := p.garbage[next[i]]; from < 0 || compareRevisions(one.version, least.version) < 0 {
-					least, from = one, i
-				}
-			}
-			if from < 0 || !yield(least) {
-				return
-			}
-			next[from]++
-		}
-	}
 }
 
 // builder makes a tree from keys in order. Its nodes are full.

@@ -17,23 +17,21 @@ type keyRange struct {
 	inUse  int64  // bytes of all records
 }
 
-// samples is how many keys of each part are looked at to find ranges of equal size.
-const samples = 64
+// samples is how many keys for each range are looked at to find ranges of equal size.
+const samples = 256
 
-// splitKeys returns as many ranges as there are parts, in order. Together they have all keys.
-func splitKeys(parts []*part) []keyRange {
+// splitKeys returns n ranges, in order. Together they have all keys.
+func splitKeys(versions pages, n int) []keyRange {
 	var keys []string
-	for _, p := range parts {
-		for i := range min(samples, p.len()) {
-			at := i * p.len() / samples
-			if p.len() < samples {
-				at = i
-			}
-			keys = append(keys, p.pages[at/partPage][at%partPage].key)
+	step, at := max(versions.len()/(n*samples), 1), 0
+	for _, page := range versions {
+		for ; at < len(page); at += step {
+			keys = append(keys, page[at].key)
 		}
+		at -= len(page)
 	}
 	slices.Sort(keys)
-	ranges := make([]keyRange, len(parts))
+	ranges := make([]keyRange, n)
 	for i := 1; i < len(ranges) && len(keys) > 0; i++ {
 		bound := keys[i*len(keys)/len(ranges)]
 		ranges[i-1].end, ranges[i].first = bound, bound
@@ -41,18 +39,12 @@ func splitKeys(parts []*part) []keyRange {
 	return ranges
 }
 
-// load makes the leaves from the versions of the range.
-func (r *keyRange) load(parts []*part, w *writer) {
-	total := 0
-	for _, p := range parts {
-		total += p.len()
-	}
-	list := make([]place, 0, total/len(parts)*9/8)
-	for _, p := range parts {
-		for l := range p.all() {
-			if l.key >= r.first && (r.end == "" || l.key < r.end) {
-				list = append(list, place{0, l.key, l.version})
-			}
+// load makes the leaves from the versions of the range, which is one of n.
+func (r *keyRange) load(versions pages, n int, w *writer) {
+	list := make([]place, 0, versions.len()/n*9/8)
+	for l := range versions.all() {
+		if l.key >= r.first && (r.end == "" || l.key < r.end) {
+			list = append(list, place{0, l.key, l.version})
 		}
 	}
 	sortPlaces(list, 0)
