@@ -55,9 +55,9 @@ func (c *Conn) onRequest(fresh *Call, h *headers) error {
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 	}
 	c.mu.Lock()
-	if c.mu.drainPhase == drainDone && id > c.mu.lastOK {
+	if c.ignoredLocked(id) {
 		c.mu.Unlock()
-		return nil // after the last GOAWAY: the client knows that it is not served
+		return nil
 	}
 	if n := len(c.mu.calls); uint32(n) >= c.s.limits.MaxStreams || n >= mostStreams || c.mu.headers >= mostHeaders {
 		c.resetFrameLocked(id, http2.ErrCodeRefusedStream)
@@ -137,13 +137,16 @@ func (c *Conn) open(call *Call) {
 	c.mu.Unlock()
 }
 
+// ignoredLocked reports whether a stream began after the last GOAWAY. The client knows that such a stream is not served.
+func (c *Conn) ignoredLocked(id uint32) bool { return c.mu.drainPhase == drainDone && id > c.mu.lastOK }
+
 // onTrailers processes the second header block of a stream. gRPC clients send none; HTTP allows
 // it at the end of a request.
 func (c *Conn) onTrailers(id uint32, end bool, h *headers) error {
 	c.mu.Lock()
 	call := c.mu.calls[id]
 	if call == nil {
-		known := c.mu.in.wasReset(id)
+		known := c.mu.in.wasReset(id) || c.ignoredLocked(id)
 		c.mu.Unlock()
 		if known {
 			return c.flood()

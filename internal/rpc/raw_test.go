@@ -258,6 +258,19 @@ func TestFirstBytes(t *testing.T) {
 	p.wantGoAway(http2.ErrCodeProtocol, "")
 }
 
+// A client need not wait for the server's SETTINGS.
+func TestFirstBytes_SettingsPrecedeTheAnswerToAnEarlyPing(t *testing.T) {
+	p := rawConnect(t, start(t))
+	p.w.WriteString(http2.ClientPreface)
+	p.fr.WriteSettings()
+	p.fr.WritePing(false, [8]byte{})
+	p.push()
+	if e, _ := p.next(); e.typ != http2.FrameSettings || e.ack {
+		t.Errorf("first frame: %+v", e)
+	}
+	p.until("the answer to the PING", func(e event) bool { return e.typ == http2.FramePing })
+}
+
 // A partial frame must not delay replies that are ready.
 func TestHalfFrame(t *testing.T) {
 	h := start(t)
@@ -471,6 +484,8 @@ func TestDrain(t *testing.T) {
 	copy(d[:], ping.data)
 	p.fr.WritePing(true, d)
 	p.call(5, "Echo", "too late")
+	p.headers(7, "Echo", false)
+	p.headers(7, "Echo", true) // trailers of a stream that is too late
 	p.push()
 	// After its budget for handlers a connection reads frames first, so either may come first.
 	for answered, second := false, false; !answered || !second; {
