@@ -327,3 +327,54 @@ func TestConn_AnswersOnceWhateverTheServerSends(t *testing.T) {
 		require.Len(t, one.done, 1, "%q", sent)
 	}
 }
+
+// A load balancer without a member answers with an HTML page.
+func TestConn_AnErrorPageIsUnavailable(t *testing.T) {
+	const headers, page = "\x08\x03502", "<html>Bad Gateway</html>"
+	sent := appendFrame(nil, 0, http2.FrameSettings, 0, 0)
+	sent = append(appendFrame(sent, len(headers), http2.FrameHeaders, http2.FlagHeadersEndHeaders, 1), headers...)
+	sent = append(appendFrame(sent, len(page), http2.FrameData, http2.FlagDataEndStream, 1), page...)
+	client, server := net.Pipe()
+	c := newConn(client, func(*conn, bool) {})
+	one := newCall()
+	require.True(t, c.send(block("Echo", nil), []byte("x"), one))
+	go io.Copy(io.Discard, server)
+	go func() {
+		server.Write(sent)
+		server.Close()
+	}()
+	require.Error(t, c.serve())
+	st := one.wait(t).err
+	require.Equal(t, codes.Unavailable, st.Code())
+	require.Contains(t, st.Message(), "502")
+	require.Empty(t, one.asked)
+}
+
+func TestConn_ConfirmsASmallerHeaderTable(t *testing.T) {
+	client, server := net.Pipe()
+	c := newConn(client, func(*conn, bool) {})
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer server.Close()
+	running.Go(func() { _ = c.serve() })
+	frames := http2.NewFramer(server, server)
+	running.Go(func() { _ = frames.WriteSettings(http2.Setting{ID: http2.SettingHeaderTableSize}) })
+	_, err := io.ReadFull(server, make([]byte, len(http2.ClientPreface)))
+	require.NoError(t, err)
+	echo := block("Echo", nil)
+	for want := [][]byte{append([]byte{emptyTable}, echo...), echo}; len(want) > 0; {
+		f, err := frames.ReadFrame()
+		require.NoError(t, err)
+		switch f := f.(type) {
+		case *http2.SettingsFrame:
+			if f.IsAck() {
+				require.True(t, c.send(echo, nil, newCall()))
+				require.True(t, c.send(echo, nil, newCall()))
+				running.Go(c.flush)
+			}
+		case *http2.HeadersFrame:
+			require.Equal(t, want[0], f.HeaderBlockFragment())
+			want = want[1:]
+		}
+	}
+}

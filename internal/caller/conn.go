@@ -29,6 +29,9 @@ const (
 	readBuffer    = 32 << 10
 	keepBuffer    = 256 << 10
 
+	// emptyTable is the HPACK instruction that sets the size of the dynamic table to 0. Requests never use that table.
+	emptyTable = 0x20
+
 	// silence is how long a server may send nothing while calls are open before it is pinged. After four times
 	// as long, the connection is closed.
 	silence = 5 * time.Second
@@ -68,6 +71,7 @@ type conn struct {
 		streamWindow int64  // the initial send window of each stream
 		streams      uint32
 		greeted      bool
+		resizeTable  bool // the server has set the size of HPACK's table, and the next header block must confirm a size
 		draining     bool // the server takes no more calls
 		err          error
 	}
@@ -159,6 +163,9 @@ func (c *conn) send(block, message []byte, a Answerer) bool {
 }
 
 func (c *conn) sendLocked(block, message []byte, a Answerer) bool {
+	if c.mu.resizeTable {
+		block = append([]byte{emptyTable}, block...)
+	}
 	n := int64(len(message) + 5)
 	if c.mu.err != nil || c.mu.draining || n > c.mu.window || n > c.mu.streamWindow || len(block) > maxFrame ||
 		uint32(len(c.mu.calls)) >= c.mu.streams || len(c.mu.out) > maxHeld {
@@ -167,6 +174,7 @@ func (c *conn) sendLocked(block, message []byte, a Answerer) bool {
 	if len(c.mu.calls) == 0 {
 		c.read.Store(time.Now().UnixNano())
 	}
+	c.mu.resizeTable = false
 	id := c.mu.next
 	c.mu.next += 2
 	if c.mu.next > lastID {

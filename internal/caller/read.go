@@ -75,6 +75,9 @@ func (c *conn) onSettings(f *http2.SettingsFrame) error {
 	if v, ok := f.Value(http2.SettingInitialWindowSize); ok {
 		c.mu.streamWindow = int64(v)
 	}
+	if _, ok := f.Value(http2.SettingHeaderTableSize); ok {
+		c.mu.resizeTable = true
+	}
 	v, ok := f.Value(http2.SettingMaxConcurrentStreams)
 	switch {
 	case ok:
@@ -87,8 +90,9 @@ func (c *conn) onSettings(f *http2.SettingsFrame) error {
 	if first {
 		c.change(c, true)
 	}
+	c.mu.out = appendFrame(c.mu.out, 0, http2.FrameSettings, http2.FlagSettingsAck, 0) // before the next header block
 	c.mu.Unlock()
-	c.control(appendFrame(nil, 0, http2.FrameSettings, http2.FlagSettingsAck, 0))
+	c.flush()
 	return nil
 }
 
@@ -182,6 +186,12 @@ func (c *conn) onData(f *http2.DataFrame) error {
 	}
 	one, data := c.get(f.StreamID), f.Data()
 	if one == nil {
+		return nil
+	}
+	if code := one.reply.http; code != "" && code != "200" { // the error page of a load balancer
+		if f.StreamEnded() {
+			c.finish(f.StreamID, c.remove(f.StreamID), nil)
+		}
 		return nil
 	}
 	if one.have < 5 {
