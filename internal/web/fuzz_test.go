@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"io"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -22,7 +23,7 @@ func FuzzRequest(f *testing.F) {
 	m := methodsByRoute()["/v3/kv/txn"]
 	f.Fuzz(func(t *testing.T, body []byte) {
 		const limit = 1 << 12
-		r := newRequests(m, bytes.NewReader(body), limit)
+		r := newRequests(m, io.NopCloser(bytes.NewReader(body)), limit)
 		b, err := r.next()
 		if err != nil {
 			return
@@ -35,7 +36,7 @@ func FuzzRequest(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r = newRequests(m, bytes.NewReader(text), 16*limit)
+		r = newRequests(m, io.NopCloser(bytes.NewReader(text)), 16*limit)
 		if b, err = r.next(); err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}

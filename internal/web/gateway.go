@@ -85,7 +85,7 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer call.Close()
-	source := &source{Reader: r.Body}
+	source := &source{ReadCloser: r.Body}
 	body := newRequests(m, source, int64(g.maxRequest)*bodySlack)
 	replies := &replies{call: call, method: m, memory: g.memory}
 	defer replies.release()
@@ -123,13 +123,13 @@ func serveStream(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall
 
 // source is the body of a request. It records when the body has ended.
 type source struct {
-	io.Reader
+	io.ReadCloser
 	ended atomic.Bool
 }
 
 // Read implements io.Reader.
 func (s *source) Read(p []byte) (int, error) {
-	n, err := s.Reader.Read(p)
+	n, err := s.ReadCloser.Read(p)
 	if err != nil {
 		s.ended.Store(true)
 	}
@@ -234,12 +234,12 @@ func wrap(name string, b []byte) []byte {
 // requests converts the JSON values of a body to messages. limit is the maximum size of each value in bytes.
 type requests struct {
 	method      *wire.Method
-	body        io.Reader
+	body        io.ReadCloser
 	json        *json.Decoder
 	limit, left int64
 }
 
-func newRequests(m *wire.Method, body io.Reader, limit int64) *requests {
+func newRequests(m *wire.Method, body io.ReadCloser, limit int64) *requests {
 	b := &requests{method: m, body: body, limit: limit}
 	b.json = json.NewDecoder(b)
 	return b
@@ -266,6 +266,8 @@ func (b *requests) only(call *rpc.LocalCall) error {
 		return err
 	}
 	call.CloseSend()
+	// HTTP/1.1 and WebSockets notice the end of a connection only after the body. A lock must not be granted to a client that has left.
+	_ = b.body.Close()
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coder/websocket"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -215,6 +216,38 @@ func TestStream_EndsWithItsClient(t *testing.T) {
 			require.ErrorIs(t, <-over, context.Canceled)
 		})
 	}
+}
+
+func TestStream_EndsWithItsClientAfterMoreInput(t *testing.T) {
+	begun, over := make(chan struct{}, 1), make(chan error, 1)
+	url := serve(t, []rpc.Method{{Path: "/v3electionpb.Election/Observe", Stream: func(ctx context.Context, s *rpc.Stream) error {
+		if _, err := s.Recv(); err != nil {
+			return err
+		}
+		begun <- struct{}{}
+		<-ctx.Done()
+		over <- ctx.Err()
+		return ctx.Err()
+	}}})
+	address := strings.TrimPrefix(url, "http://")
+	t.Run("the last chunk", func(t *testing.T) {
+		c, err := net.Dial("tcp", address)
+		require.NoError(t, err)
+		fmt.Fprint(c, "POST /v3/election/observe HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n")
+		<-begun
+		fmt.Fprint(c, "0\r\n\r\n")
+		require.NoError(t, c.Close())
+		require.ErrorIs(t, <-over, context.Canceled)
+	})
+	t.Run("a frame of a WebSocket", func(t *testing.T) {
+		c, _, err := websocket.Dial(t.Context(), "ws://"+address+"/v3/election/observe", nil)
+		require.NoError(t, err)
+		require.NoError(t, c.Write(t.Context(), websocket.MessageText, []byte("{}")))
+		<-begun
+		require.NoError(t, c.Write(t.Context(), websocket.MessageText, []byte("{}")))
+		require.NoError(t, c.CloseNow())
+		require.ErrorIs(t, <-over, context.Canceled)
+	})
 }
 
 func TestUnary(t *testing.T) {
