@@ -97,6 +97,15 @@ func (t *tool) reach(ctx context.Context) (*client.Client, error) {
 	}
 }
 
+// endedBy returns nil if ctx has ended, and otherwise err. A signal is the normal end of a command that runs
+// until it is stopped.
+func endedBy(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
 // config returns the connection settings of the global flags for these endpoints.
 func (t *tool) config(endpoints []string) (client.Config, error) {
 	g := &t.global

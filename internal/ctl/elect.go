@@ -51,7 +51,7 @@ func (t *tool) electCommand() *cobra.Command {
 func (t *tool) observe(ctx context.Context, name string) error {
 	c, err := t.reach(ctx)
 	if err != nil {
-		return err
+		return endedBy(ctx, err)
 	}
 	defer c.Close()
 	for res, err := range concurrency.Observe(ctx, c, name) {

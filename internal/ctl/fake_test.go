@@ -82,3 +82,15 @@ func TestCluster_CallsMembersWithAndWithoutTLS(t *testing.T) {
 	}
 	etcdctl(t, 0, "move-leader", "1", "--cacert", certificate, "--endpoints", urls[1]+","+urls[0])
 }
+
+func TestMirror_VerifiesADestinationWithAuthorities(t *testing.T) {
+	certificate, key := member.Certificate(t)
+	other, _ := member.Certificate(t)
+	pair, err := tls.LoadX509KeyPair(certificate, key)
+	require.NoError(t, err)
+	source, destination := listen(t), listen(t)
+	fakeMember(t, func(method string) (proto.Message, error) { return nil, status.Error(codes.Unimplemented, method) },
+		source, tls.NewListener(destination, &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}}))
+	cmd := process("--endpoints http://" + source.Addr().String() + " --insecure-skip-tls-verify make-mirror --dest-cacert " + other + " https://" + destination.Addr().String())
+	signalAfter(t, cmd, "unknown authority")
+}

@@ -177,19 +177,19 @@ func (t *tool) leaseKeepAliveCommand() *cobra.Command {
 func (t *tool) keepAlive(ctx context.Context, id client.LeaseID) error {
 	c, err := t.reach(ctx)
 	if err != nil {
-		return err
+		return endedBy(ctx, err)
 	}
 	defer c.Close()
 	answers, err := c.KeepAlive(ctx, id)
 	if err != nil {
-		return leaseRefused(err)
+		return endedBy(ctx, leaseRefused(err))
 	}
 	for res := range answers {
 		if err := t.show(t.shownKeepAlive(res)); err != nil {
 			return err
 		}
 	}
-	if ctx.Err() == nil {
+	if ctx.Err() == nil && t.global.format == "simple" {
 		fmt.Fprintf(t.stdout, "lease %016x expired or revoked.\n", id)
 	}
 	return nil

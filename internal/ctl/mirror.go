@@ -95,11 +95,11 @@ Leases are not copied. Existing keys at the destination are kept.`,
 		ctx := cmd.Context()
 		var err error
 		if m.from, err = t.reach(ctx); err != nil {
-			return err
+			return endedBy(ctx, err)
 		}
 		defer m.from.Close()
 		if m.to, err = t.reachOther(ctx, args[0], to); err != nil {
-			return err
+			return endedBy(ctx, err)
 		}
 		defer m.to.Close()
 		return t.runMirror(ctx, m, *rev)
@@ -113,6 +113,7 @@ func (t *tool) reachOther(ctx context.Context, endpoint string, d destination) (
 	g := &other.global
 	g.endpoints, g.discoverySRV = strings.Split(endpoint, ","), ""
 	g.cert, g.key, g.cacert, g.insecureTransport = d.cert, d.key, d.cacert, d.insecureTransport
+	g.insecureSkipVerify = g.insecureSkipVerify && d.cacert == "" // --dest-cacert asks for verification
 	g.user, g.password, g.token = d.user, d.password, ""
 	return other.reach(ctx)
 }
@@ -145,14 +146,6 @@ func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 		return endedBy(ctx, err)
 	}
 	return endedBy(ctx, m.follow(ctx, source.SyncUpdates(watching)))
-}
-
-// endedBy returns nil if ctx has ended, and otherwise err.
-func endedBy(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
 }
 
 // copyAll copies the keys at one revision.

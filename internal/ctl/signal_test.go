@@ -1,9 +1,11 @@
 package ctl
 
 import (
+	"bufio"
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -45,6 +47,20 @@ func ended(t *testing.T, cmd *exec.Cmd) <-chan struct{} {
 	return done
 }
 
+// signalAfter starts a process, sends SIGTERM when its stderr has a line with the text, and waits for its end.
+func signalAfter(t *testing.T, cmd *exec.Cmd, text string) {
+	t.Helper()
+	log, err := cmd.StderrPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	done := ended(t, cmd)
+	for lines := bufio.NewScanner(log); !strings.Contains(lines.Text(), text); {
+		require.True(t, lines.Scan(), "the process has ended without printing %q", text)
+	}
+	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+	<-done
+}
+
 // A signal ends a command that reads stdin.
 func TestSignal_EndsAReadOfStdin(t *testing.T) {
 	for args, prompt := range map[string]string{"txn -i": "compares:", "user add alice": "Password of alice:"} {
@@ -70,6 +86,15 @@ func TestSignal_EndsAReadOfStdin(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, string(rest), "interrupted")
 		require.Equal(t, exitInput, cmd.ProcessState.ExitCode())
+	}
+}
+
+func TestSignal_EndsTheWaitForAMemberWithoutAnError(t *testing.T) {
+	absent := "unix://" + filepath.Join(t.TempDir(), "s")
+	for _, args := range []string{"lease keep-alive 1", "--user a:b watch k", "--user a:b watch -i", "--user a:b elect -l e", "--user a:b make-mirror " + absent} {
+		cmd := process("--endpoints " + absent + " --dial-timeout 50ms " + args)
+		signalAfter(t, cmd, "waiting for a member")
+		require.Zero(t, cmd.ProcessState.ExitCode(), args)
 	}
 }
 

@@ -55,7 +55,8 @@ func (t *tool) userAddCommand() *cobra.Command {
 	return cmd
 }
 
-// newPassword asks twice for a user's new password, or reads a line from stdin.
+// newPassword asks twice for a user's new password, or reads a line from stdin. It refuses an empty
+// password only at the prompt.
 func (t *tool) newPassword(user string, interactive bool) (string, error) {
 	if !interactive {
 		return t.readPassword("")
@@ -63,6 +64,9 @@ func (t *tool) newPassword(user string, interactive bool) (string, error) {
 	password, err := t.readPassword(fmt.Sprintf("Password of %s: ", user))
 	if err != nil {
 		return "", err
+	}
+	if password == "" {
+		return "", badArguments("empty password")
 	}
 	again, err := t.readPassword(fmt.Sprintf("Type password of %s again for confirmation: ", user))
 	if err != nil {

@@ -120,7 +120,7 @@ of arguments.`,
 		}
 		c, err := t.reach(cmd.Context())
 		if err != nil {
-			return err
+			return endedBy(cmd.Context(), err)
 		}
 		defer c.Close()
 		return (&watching{t: t, c: c}).follow(cmd.Context(), request)

@@ -15,7 +15,7 @@ import (
 func (t *tool) watchInteractive(ctx context.Context) error {
 	c, err := t.reach(ctx)
 	if err != nil {
-		return err
+		return endedBy(ctx, err)
 	}
 	defer c.Close()
 	var following sync.WaitGroup
