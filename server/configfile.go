@@ -158,9 +158,25 @@ func (f *configFile) key(path string, key, value *yaml.Node) error {
 	case !isNull(value):
 		if f.take(row, o, text) {
 			f.checkUnit(row, o, text)
+			f.keepItems(row, value)
 		}
 	}
 	return nil
+}
+
+// keepItems makes each item of a YAML list of common names one name, even if it has a comma, as in "Example, Inc.".
+func (f *configFile) keepItems(row int, n *yaml.Node) {
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	names, ok := f.table[row].value.(*list)
+	if !ok || n.Kind != yaml.SequenceNode || !strings.HasSuffix(f.table[row].fileKey, ".allowed-cn") {
+		return
+	}
+	*names = nil
+	for _, item := range n.Content {
+		*names = append(*names, strings.TrimSpace(item.Value))
+	}
 }
 
 // checkUnit warns of a duration without a unit that comes to less than a millisecond. Such a number

@@ -120,3 +120,9 @@ func TestConfigFile_TheFirstMergedMappingCounts(t *testing.T) {
 	require.Equal(t, "first", c.Name)
 	require.EqualValues(t, 7, c.MaxTxnOps)
 }
+
+func TestConfigFile_ACommonNameInAListMayHaveAComma(t *testing.T) {
+	c, _, _, err := fromFile(t, `peer-transport-security: {trusted-ca-file: ca.crt, allowed-cn: ["Example, Inc.", other]}`)
+	require.NoError(t, err)
+	require.Equal(t, []string{"Example, Inc.", "other"}, c.PeerAllow.CommonNames)
+}

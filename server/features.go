@@ -65,8 +65,11 @@ type gates struct {
 // featureGates is a Config as the value of --feature-gates, "Name=true,Other=false".
 type featureGates Config
 
-// Set implements flag.Value.
+// Set implements flag.Value. It adds to the gates of earlier calls. An empty s restores the defaults.
 func (g *featureGates) Set(s string) error {
+	if s != "" && g.gates.text != "" {
+		s = g.gates.text + "," + s
+	}
 	given := map[string]bool{}
 	var wrong []string
 	for part := range strings.SplitSeq(s, ",") {

@@ -28,3 +28,10 @@ func TestFeatureGates_RefuseOtherNames(t *testing.T) {
 	require.ErrorContains(t, err, `unrecognized feature gate "Nonsense"`)
 	require.ErrorContains(t, err, `"CompactHashCheck=maybe": expected CompactHashCheck=true or CompactHashCheck=false`)
 }
+
+func TestFeatureGates_AddUpOverSeveralFlags(t *testing.T) {
+	c, _, err := Parse([]string{"--feature-gates=InitialCorruptCheck=true,SetMemberLocalAddr=false", "--feature-gates=SetMemberLocalAddr=true"}, nil, nil)
+	require.NoError(t, err)
+	require.True(t, c.InitialCorruptCheck)
+	require.True(t, c.SetMemberLocalAddr)
+}

@@ -55,12 +55,17 @@ func foreignSettings() []setting {
 		ignored("discovery-fallback", words("exit"), missing, "a member that is not among the first ones does not become a proxy"),
 	}
 	for name := range strings.FieldsSeq(obsoleteFlags) {
-		row := ignored(name, toggle(false), obsolete, "the flag is obsolete")
+		row := ignored(name, &anything{"false"}, obsolete, "the flag is obsolete")
 		row.fileKey = absent
 		rows = append(rows, row)
 	}
 	return inSection("Without effect, for compatibility", rows)
 }
+
+// anything is the value of a flag that may be given with any text, or without one.
+type anything struct{ text }
+
+func (*anything) IsBoolFlag() bool { return true }
 
 // obsoleteFlags are flags of earlier versions of upstream.
 const obsoleteFlags = `cluster-active-size cluster-remove-delay cluster-sync-interval config force max-result-buffer max-retry-attempts

@@ -40,7 +40,8 @@ func TestForeignSettings_DefaultsAreSilent(t *testing.T) {
 func TestForeignSettings_OtherValuesAreWarnedOf(t *testing.T) {
 	for flag := range strings.FieldsSeq(`--snapshot-count=5000 --snapshot-catchup-entries=1 --max-snapshots=0 --max-wals=9 --initial-election-tick-advance=false
 		--backend-bbolt-freelist-type=array --backend-batch-interval=50ms --backend-batch-limit=5 --raft-read-timeout=9s --raft-write-timeout=9s
-		--compaction-batch-limit=5 --compaction-sleep-interval=5ms --bootstrap-defrag-threshold-megabytes=5 --downgrade-check-time=9s --vv`) {
+		--compaction-batch-limit=5 --compaction-sleep-interval=5ms --bootstrap-defrag-threshold-megabytes=5 --downgrade-check-time=9s --vv
+		--v=2 --config=/etc/etcd.yml`) {
 		_, warnings, err := Parse([]string{flag}, nil, nil)
 		require.NoError(t, err, flag)
 		require.Len(t, warnings, 1, flag)

@@ -105,7 +105,7 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	select {
 	case <-ctx.Done():
 		logger.Info("stopping")
-		if err := m.Close(); err != nil {
+		if err := m.closeOrGiveUp(); err != nil {
 			return err
 		}
 		logger.Info("stopped")
@@ -113,11 +113,11 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	case err := <-m.Failed():
 		if errors.Is(err, errRemoved) {
 			logger.Warn("the member has been permanently removed from the cluster", zap.Error(err))
-			return closeWithin(m, failedCloseTimeout)
+			return m.closeOrGiveUp()
 		}
 		// This is logged before Close, which may block on the failed part.
 		logger.Error("stopping after an error", zap.Error(err))
-		return errors.Join(err, closeWithin(m, failedCloseTimeout))
+		return errors.Join(err, m.closeOrGiveUp())
 	}
 }
 
@@ -137,22 +137,5 @@ func logStart(c *Config, logger *zap.Logger) {
 		zap.Any("settings", c.changed()))
 	if c.UnsafeNoFsync {
 		logger.Warn("--unsafe-no-fsync is set: a power cut may lose acknowledged writes")
-	}
-}
-
-// failedCloseTimeout limits the close of a member that has failed. The failed storage engine may hold its locks
-// forever. Giving up loses no data, because the raft log has all writes.
-const failedCloseTimeout = 2 * drainTimeout
-
-// closeWithin closes a member, and returns an error if that takes longer than limit. Close
-// is then left running, because the process is about to end.
-func closeWithin(m *Member, limit time.Duration) error {
-	closed := make(chan error, 1)
-	go func() { closed <- m.Close() }()
-	select {
-	case err := <-closed:
-		return err
-	case <-time.After(limit):
-		return fmt.Errorf("the member did not close within %v", limit)
 	}
 }

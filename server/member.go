@@ -72,6 +72,8 @@ type Member struct {
 	ready      chan struct{}           // closed when the log is replayed and a leader is known
 	abandon    context.CancelCauseFunc // cancels start
 	failed     chan error              // of capacity 1: why the member cannot go on
+	broken     chan struct{}           // closed at the first failure
+	breaking   sync.Once
 
 	closing sync.Once
 	closed  error // the result of Close
@@ -93,14 +95,14 @@ func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger
 			return nil, err
 		}
 	}
-	m := &Member{environment: env, config: c, logger: logger, counts: metrics.New(version.Server), stopTicks: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 1)}
+	m := &Member{environment: env, config: c, logger: logger, counts: metrics.New(version.Server), stopTicks: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 1), broken: make(chan struct{})}
 	ctx, m.abandon = context.WithCancelCause(ctx)
 	defer m.abandon(nil)
 	if err := m.start(ctx); err != nil {
 		if why := context.Cause(ctx); why != nil && errors.Is(err, context.Canceled) {
 			err = why
 		}
-		ended := m.Close()
+		ended := m.closeOrGiveUp()
 		if errors.Is(err, errs.Stopped) {
 			// The replica has ended on its own: return the cause. Close has returned that cause, unless the
 			// member was removed.

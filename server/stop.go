@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"etcd.alt/internal/replica"
@@ -17,6 +18,7 @@ func (m *Member) Failed() <-chan error { return m.failed }
 
 func (m *Member) fail(err error) {
 	m.abandon(err)
+	m.breaking.Do(func() { close(m.broken) })
 	select {
 	case m.failed <- err:
 	default:
@@ -37,6 +39,31 @@ func (m *Member) ended() error {
 func (m *Member) Close() error {
 	m.closing.Do(func() { m.closed = m.close() })
 	return m.closed
+}
+
+// failedCloseTimeout limits the close of a member that has failed. The failed storage engine may hold its locks
+// forever. Giving up loses no data, because the raft log has all writes.
+const failedCloseTimeout = 2 * drainTimeout
+
+// closeOrGiveUp calls Close. If the member has failed or fails meanwhile, it waits for failedCloseTimeout at most. Then
+// it returns an error, and Close is left running.
+func (m *Member) closeOrGiveUp() error { return awaitClose(m.Close, m.broken) }
+
+// awaitClose runs shut on a goroutine, and returns its result. Once broken is closed, it waits for failedCloseTimeout.
+func awaitClose(shut func() error, broken <-chan struct{}) error {
+	closed := make(chan error, 1)
+	go func() { closed <- shut() }()
+	select {
+	case err := <-closed:
+		return err
+	case <-broken:
+	}
+	select {
+	case err := <-closed:
+		return err
+	case <-time.After(failedCloseTimeout):
+		return fmt.Errorf("the member has failed, and did not close within %v", failedCloseTimeout)
+	}
 }
 
 func (m *Member) close() error {

@@ -2,12 +2,14 @@ package server
 
 import (
 	"bufio"
+	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -91,4 +93,16 @@ func TestClose_MemberIsNotReady(t *testing.T) {
 	require.Eventually(t, func() bool { return m.health.LinearizableRead(t.Context()) == errNotServing }, time.Minute, time.Millisecond)
 	end()
 	require.NoError(t, <-closed)
+}
+
+func TestAwaitClose_WaitsWithoutLimitUntilTheMemberFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Member{abandon: func(error) {}, broken: make(chan struct{})}
+		stuck := make(chan struct{})
+		defer close(stuck)
+		began := time.Now()
+		time.AfterFunc(time.Hour, func() { m.fail(errors.New("the disk is full")) })
+		require.ErrorContains(t, awaitClose(func() error { <-stuck; return nil }, m.broken), "did not close")
+		require.Equal(t, time.Hour+failedCloseTimeout, time.Since(began))
+	})
 }

@@ -41,6 +41,15 @@ func urlStrings(us []url.URL) []string {
 
 func (v *urls) plural() {}
 
+// listenURLs is a list of URLs to listen on. A repeated URL counts once, unless its port is 0.
+type listenURLs struct{ *urls }
+
+func (v listenURLs) Set(s string) error {
+	err := v.urls.Set(s)
+	*v.urls = slices.CompactFunc(*v.urls, func(a, b url.URL) bool { return shared([]url.URL{a}, b) }) // the list is sorted
+	return err
+}
+
 // areDialed reports whether other members can dial the URLs. There must be at least one, and none may be a
 // socket file.
 func areDialed(us []url.URL) bool {

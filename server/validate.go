@@ -108,6 +108,9 @@ func (v *validator) checkURLs() {
 	if len(v.ListenClientURLs) == 0 {
 		v.refuse("must have at least one URL", "listen-client-urls")
 	}
+	if v.isGiven("listen-peer-urls") && len(v.ListenPeerURLs) == 0 {
+		v.refuse("must have at least one URL", "listen-peer-urls")
+	}
 	for _, l := range []struct {
 		name string
 		urls []url.URL
