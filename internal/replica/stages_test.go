@@ -157,3 +157,14 @@ func TestSweep_RestsAfterEachMillisecond(t *testing.T) {
 	}
 	require.Equal(t, 4, f.sweeps)
 }
+
+// The apply stage may have applied and flushed entries that it has not reported to the loop yet.
+func TestUpkeep_DoesNotFlushAStoreThatIsAhead(t *testing.T) {
+	f := newStepped(t)
+	f.commit(1, 1)
+	f.runStages()
+	f.durable = 2
+	f.core.Tick()
+	require.NoError(t, f.core.Turn())
+	require.Zero(t, f.flushes)
+}
