@@ -9,6 +9,7 @@
 //   - queue: the waiting calls. Addresses and users take turns.
 //   - round: a hash of cost 10 has 1,024 rounds of 50 microseconds. Between rounds the
 //     hash yields: on Linux to other threads that wait for the CPU, elsewhere only to other goroutines.
+//     On Linux it yields only every 2 ms while there are no requests.
 //
 // # Invariants
 //
