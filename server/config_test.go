@@ -44,7 +44,6 @@ func TestConfig_Refusals(t *testing.T) {
 		want string
 	}{
 		{args: []string{"--no-such-flag"}, want: "flag provided but not defined: -no-such-flag"},
-		{args: []string{"--listen-peer-urls="}, want: `--listen-peer-urls="": must have at least one URL`},
 		{args: []string{"stray"}, want: `"stray" is not a valid flag`},
 		{args: []string{"--peer-client-cert-auth", "--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"}, want: "--peer-cert-allowed-cn=a: common names and host names exclude each other"},
 		{args: []string{"--client-cert-auth", "--client-cert-allowed-hostname=a,,b"}, want: "--client-cert-allowed-hostname=a,,b: there is an empty name"},
@@ -317,4 +316,12 @@ func TestConfig_ARepeatedListenURLCountsOnce(t *testing.T) {
 	c, _, err := Parse([]string{"--listen-peer-urls=http://127.0.0.1:1,http://127.0.0.1:0,http://127.0.0.1:1,http://127.0.0.1:0"}, nil, nil)
 	require.NoError(t, err)
 	require.Equal(t, []string{"http://127.0.0.1:0", "http://127.0.0.1:0", "http://127.0.0.1:1"}, urlStrings(c.ListenPeerURLs))
+}
+
+// A single member needs no peer port, and released versions start without one.
+func TestConfig_NoPeerURLIsWarnedOf(t *testing.T) {
+	c, _, err := Parse([]string{"--listen-peer-urls="}, nil, nil)
+	require.NoError(t, err)
+	require.NoError(t, c.Validate())
+	require.Equal(t, []string{`--listen-peer-urls="" has no URL: no other member can connect to this one`}, c.advice())
 }

@@ -108,9 +108,6 @@ func (v *validator) checkURLs() {
 	if len(v.ListenClientURLs) == 0 {
 		v.refuse("must have at least one URL", "listen-client-urls")
 	}
-	if v.isGiven("listen-peer-urls") && len(v.ListenPeerURLs) == 0 {
-		v.refuse("must have at least one URL", "listen-peer-urls")
-	}
 	for _, l := range []struct {
 		name string
 		urls []url.URL
@@ -201,6 +198,9 @@ func (c *Config) advice() []string {
 	}
 	if idle := c.idleGates(); len(idle) > 0 {
 		say("feature-gates", "has gates without effect in this version: "+strings.Join(idle, ", "))
+	}
+	if c.isGiven("listen-peer-urls") && len(c.ListenPeerURLs) == 0 {
+		say("listen-peer-urls", "has no URL: no other member can connect to this one")
 	}
 	clients, peers := c.asksClients(), c.asksPeers()
 	for _, r := range []struct {
