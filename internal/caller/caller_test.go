@@ -314,16 +314,7 @@ func TestConn_AnswersOnceWhateverTheServerSends(t *testing.T) {
 			sent = appendFrame(sent, len(payload), http2.FrameType(random.IntN(11)), http2.Flags(random.IntN(16)), uint32(random.IntN(4)))
 			sent = append(sent, payload...)
 		}
-		client, server := net.Pipe()
-		c := newConn(client, func(*conn, bool) {})
-		one := newCall()
-		require.True(t, c.send(block("Echo", nil), []byte("x"), one))
-		go io.Copy(io.Discard, server)
-		go func() {
-			server.Write(sent)
-			server.Close()
-		}()
-		require.Error(t, c.serve())
+		one := callAnsweredBy(t, sent)
 		require.Len(t, one.done, 1, "%q", sent)
 	}
 }
@@ -334,16 +325,7 @@ func TestConn_AnErrorPageIsUnavailable(t *testing.T) {
 	sent := appendFrame(nil, 0, http2.FrameSettings, 0, 0)
 	sent = append(appendFrame(sent, len(headers), http2.FrameHeaders, http2.FlagHeadersEndHeaders, 1), headers...)
 	sent = append(appendFrame(sent, len(page), http2.FrameData, http2.FlagDataEndStream, 1), page...)
-	client, server := net.Pipe()
-	c := newConn(client, func(*conn, bool) {})
-	one := newCall()
-	require.True(t, c.send(block("Echo", nil), []byte("x"), one))
-	go io.Copy(io.Discard, server)
-	go func() {
-		server.Write(sent)
-		server.Close()
-	}()
-	require.Error(t, c.serve())
+	one := callAnsweredBy(t, sent)
 	st := one.wait(t).err
 	require.Equal(t, codes.Unavailable, st.Code())
 	require.Contains(t, st.Message(), "502")
@@ -377,4 +359,20 @@ func TestConn_ConfirmsASmallerHeaderTable(t *testing.T) {
 			want = want[1:]
 		}
 	}
+}
+
+// callAnsweredBy makes a call to a server that sends the bytes and closes the connection.
+func callAnsweredBy(t *testing.T, sent []byte) *testCall {
+	t.Helper()
+	client, server := net.Pipe()
+	c := newConn(client, func(*conn, bool) {})
+	one := newCall()
+	require.True(t, c.send(block("Echo", nil), []byte("x"), one))
+	go io.Copy(io.Discard, server)
+	go func() {
+		server.Write(sent)
+		server.Close()
+	}()
+	require.Error(t, c.serve())
+	return one
 }
