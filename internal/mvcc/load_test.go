@@ -137,6 +137,28 @@ func TestLoad_LongHistory(t *testing.T) {
 	}
 }
 
+// The readers take the pieces in turns. The garbage must still be in the order of the revisions.
+func TestLoad_OrdersTheGarbageOfAllPieces(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	const pieces = 100
+	for range pieces {
+		for i := range 300 {
+			u.Put(fmt.Appendf(nil, "key/%d", i), []byte("v"), 0)
+		}
+		u.End()
+		commit(t, s, u)
+		u.revision += loadPiece
+	}
+	again, err := Load(s, u.Revision(), 1<<20)
+	require.NoError(t, err)
+	for piece := range int64(pieces) {
+		require.Equal(t, u.garbage.compact(piece*loadPiece), again.garbage.compact(piece*loadPiece), "piece %d", piece)
+	}
+}
+
 // countAt returns the number of keys at a revision. It reads no values, because the store
 // of the view is closed.
 func countAt(v *View, rev int64) (int64, error) {
