@@ -55,6 +55,7 @@ type Member struct {
 	passwords *password.Keeper
 	audit     *audit.Log // nil for none
 	state     *state.State
+	hashes    hashQueue
 	replica   *replica.Replica
 	service   *service.Service
 	peers     *peers
@@ -149,6 +150,7 @@ func (m *Member) start(ctx context.Context) error {
 	m.health.service.Store(m.service)
 	m.background.Go(m.routineTick)
 	m.background.Go(m.routineLook)
+	m.background.Go(m.routineHash)
 	m.background.Go(m.peers.routineFollow)
 	m.peerPort.serve(m.peers.handler())
 	if err := m.waitServing(ctx); err != nil {

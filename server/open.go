@@ -40,6 +40,7 @@ func (m *Member) openState(ctx context.Context) error {
 	began := time.Now()
 	m.leases = lessor.NewClock(c.ElectionTimeout, func() time.Duration { return time.Since(began) })
 	m.users = access.NewUsers()
+	m.hashes = make(hashQueue, 1)
 	o := state.Options{
 		Data: datadir.Options{
 			FS:   m.fs,
@@ -78,9 +79,12 @@ func (m *Member) openState(ctx context.Context) error {
 			Pace:             pace,
 			AroundCheckpoint: m.counts.AroundCheckpoint,
 		},
-		CacheBytes:       c.cacheLimit(usableMemory),
-		ScaleCache:       c.CacheBytes == AutomaticCache,
-		Machine:          machine.Options{Quota: c.quota(), MaxLearners: int(c.MaxLearners), MinTTL: c.minTTL(), OnAuthChange: m.users.OnAuthChange, Compaction: m.compactions()},
+		CacheBytes: c.cacheLimit(usableMemory),
+		ScaleCache: c.CacheBytes == AutomaticCache,
+		Machine: machine.Options{
+			Quota: c.quota(), MaxLearners: int(c.MaxLearners), MinTTL: c.minTTL(),
+			OnAuthChange: m.users.OnAuthChange, Compaction: m.compactions(), Hash: m.hashes.put,
+		},
 		OnLeaseChanges:   m.leases.Applied,
 		OnLogins:         m.users.OnLogins,
 		AroundDefragment: m.defragment,

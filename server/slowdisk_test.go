@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/segment"
 )
 
 // gateFS is a disk with tables that cannot be read while the gate is closed.
@@ -113,4 +114,42 @@ func TestSlowDisk_DelaysNoOtherCalls(t *testing.T) {
 	require.Empty(t, cold)
 	fs.mu.Unlock()
 	require.NoError(t, <-cold)
+}
+
+// A compaction hashes all records. While it waits for the disk, writes go on.
+func TestSlowDisk_CompactionDelaysNoWrites(t *testing.T) {
+	t.Parallel()
+	c := testConfig(t)
+	m := start(t, c)
+	conn := dial(t, m)
+	const n = 100
+	for range n {
+		require.NoError(t, put(t, conn, "replaced", 4<<10))
+	}
+	require.NoError(t, m.Close())
+
+	fs := &gateFS{FS: vfs.Default, suffix: segment.Suffix, waited: make(chan struct{}, 1)}
+	m, err := startIn(t.Context(), onDisk(fs), c, zap.NewNop())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, m.Close()) }()
+	conn = dial(t, m)
+	fs.mu.Lock()
+	open := sync.OnceFunc(fs.mu.Unlock)
+	defer open()
+	compacted := make(chan error, 1)
+	go func() {
+		_, err := call[etcdserverpb.CompactionResponse](t, conn, "KV/Compact", &etcdserverpb.CompactionRequest{Revision: n, Physical: true})
+		compacted <- err
+	}()
+	select {
+	case <-fs.waited:
+	case err := <-compacted:
+		t.Fatalf("the compaction has not read the disk; error: %v", err)
+	}
+	for i := range 100 {
+		require.NoError(t, put(t, conn, fmt.Sprint("new", i), 10))
+	}
+	require.Empty(t, compacted)
+	open()
+	require.NoError(t, <-compacted)
 }

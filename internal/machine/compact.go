@@ -34,7 +34,9 @@ func (m *Machine) compact(r *etcdserverpb.CompactionRequest, mine bool, res *Res
 }
 
 // SweepDue reports whether Sweep has work. It must not run concurrently with Apply or Sweep.
-func (m *Machine) SweepDue() bool { return len(m.sweeps) > 0 || m.keys.SweepDue() }
+func (m *Machine) SweepDue() bool {
+	return (len(m.sweeps) > 0 || m.keys.SweepDue()) && !m.keys.AwaitsHash()
+}
 
 // Sweep deletes a part of the garbage of compactions, and reports whether there is more to do
 // now. Garbage that a reader still needs stays until a later call. It must not run concurrently
@@ -42,6 +44,11 @@ func (m *Machine) SweepDue() bool { return len(m.sweeps) > 0 || m.keys.SweepDue(
 func (m *Machine) Sweep() (more bool, err error) {
 	if !m.SweepDue() {
 		return false, nil
+	}
+	if m.options.Hash != nil {
+		if step := m.keys.DetachHash(); step != nil {
+			m.options.Hash(step)
+		}
 	}
 	before := m.keys.Swept()
 	b := m.store.NewBatch()

@@ -94,6 +94,7 @@ type compaction struct {
 	before   int64 // the compacted revision before it
 	hashed   bool  // its hash is computed before the sweep
 	hashing  *hashing
+	detached *detachedHash // nil unless DetachHash has handed out the hash
 }
 
 // Compact deletes the history before revision. After the next Publish, reads of that history fail. Sweep
@@ -132,8 +133,8 @@ func (u *Update) expectHashes(t tree) {
 // Sweep processes up to n versions of the garbage of compactions. It hashes them for Hash,
 // removes them from the index, and deletes their records through b, which the caller commits.
 // It reports whether there is more to do now. Everything up to the compaction must be
-// published. Versions that a pinned reader needs are left for later. An error is a failure of
-// the store.
+// published. Versions that a pinned reader or a detached hash needs are left for later. An error is a
+// failure of the store.
 //
 // The older versions of a key are deleted before its tombstone. Otherwise a crash in between
 // would restore the key.
@@ -144,12 +145,11 @@ func (u *Update) Sweep(b *store.Batch, n int) (more bool, err error) {
 	}
 	front := &g.compactions[0]
 	if front.hashed {
-		done, err := front.hashing.step(n)
-		if err != nil || !done {
-			return true, err
+		if done, err := front.stepHash(n); err != nil || !done {
+			return front.detached == nil, err
 		}
 		u.keyspace.hashes.keep(front.hashing.result())
-		front.hashed, front.hashing = false, nil
+		front.hashed, front.hashing, front.detached = false, nil, nil
 	}
 	more = u.sweepTo(front.revision, b, n)
 	if !g.due(front.revision) {

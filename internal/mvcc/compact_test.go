@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/internal/store"
 	"etcd.alt/test/sim/disk"
 )
 
@@ -99,4 +100,59 @@ func TestSweep_HashesFewRevisionsAtATime(t *testing.T) {
 	after, err := view.Hash(view.Revision)
 	require.NoError(t, err)
 	require.Equal(t, before, after)
+}
+
+// withGarbage returns a keyspace with one key in more versions than a step hashes. It is compacted and not swept.
+// want is the hash from before the compaction.
+func withGarbage(t *testing.T, s *store.Store) (u *Update, want Hash) {
+	u, err := Load(s, 1, 1)
+	require.NoError(t, err)
+	for i := range 3 * hashRecords {
+		u.Put([]byte("k"), fmt.Append(nil, i), 0)
+		u.End()
+	}
+	want, err = commit(t, s, u).Hash(0)
+	require.NoError(t, err)
+	require.NoError(t, u.Compact(u.Revision()))
+	commit(t, s, u)
+	return u, want
+}
+
+// A detached hash needs all versions, so the sweep waits for its last step.
+func TestSweep_WaitsForADetachedHash(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, want := withGarbage(t, s)
+	b := s.NewBatch()
+	defer b.Discard()
+	step := u.DetachHash()
+	require.Nil(t, u.DetachHash(), "a hash is handed out once")
+	for hashing := true; hashing; hashing = step() {
+		require.True(t, u.AwaitsHash())
+		more, err := u.Sweep(b, 500)
+		require.NoError(t, err)
+		require.False(t, more)
+		require.Zero(t, b.Len())
+	}
+	require.False(t, u.AwaitsHash())
+	for u.SweepDue() {
+		_, err := u.Sweep(b, 500)
+		require.NoError(t, err)
+	}
+	require.NoError(t, b.Commit())
+	require.EqualValues(t, 3*hashRecords-1, u.Swept().Records)
+	got, err := commit(t, s, u).Hash(want.Revision)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}
+
+func TestSweep_ReturnsTheErrorOfADetachedHash(t *testing.T) {
+	s := open(t, disk.New())
+	u, _ := withGarbage(t, s)
+	step := u.DetachHash()
+	require.True(t, step())
+	require.NoError(t, s.Retire())
+	require.False(t, step())
+	_, err := u.Sweep(nil, 500)
+	require.ErrorIs(t, err, store.ErrReplaced)
 }

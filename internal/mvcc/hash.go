@@ -71,7 +71,7 @@ func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 		if err := wanted(); err != nil {
 			return Hash{}, err
 		}
-		if done, err := h.step(1 << 10); done || err != nil {
+		if done, err := h.step(hashRecords); done || err != nil {
 			return h.result(), err
 		}
 	}
@@ -116,11 +116,12 @@ func (v *View) anyLive(revision int64) bool {
 	return found
 }
 
-// Limits of a step: the bytes of its records, and the number of revisions it covers. A revision counts even
-// if the store has no record for it.
+// Limits of a step: the number and the bytes of its records, and the number of revisions it covers. A revision
+// counts even if the store has no record for it.
 const (
-	hashBytes  = 1 << 20
-	hashWindow = 4096
+	hashRecords = 1 << 10
+	hashBytes   = 1 << 20
+	hashWindow  = 4096
 )
 
 // step hashes up to n more records and reports whether there are no more.

@@ -129,6 +129,9 @@ func (r *Replica) CanReadLocally() bool { return r.core.CanReadLocally() }
 // Kick calls Core.Kick.
 func (r *Replica) Kick() { r.core.Kick() }
 
+// ResumeSweep calls Core.ResumeSweep.
+func (r *Replica) ResumeSweep() { r.core.ResumeSweep() }
+
 // Tick calls Core.Tick.
 func (r *Replica) Tick() { r.core.Tick() }
 

@@ -34,3 +34,6 @@ func (r *Core) sweep() error {
 	})
 	return nil
 }
+
+// ResumeSweep wakes the loop, so that it calls State.Sweep. Call it when a sweep that had no work can continue.
+func (r *Core) ResumeSweep() { r.inbox.kick() }

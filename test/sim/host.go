@@ -116,6 +116,7 @@ func (h *host) start() {
 		fs: h.disk, begin: h.begin, segment: segmentBytes, kept: h.c.kept(),
 		fatal:   h.storeFailed,
 		sync:    h.sync,
+		hash:    h.hash,
 		inbox:   h.c.drawInbox(),
 		users:   h.announce,
 		applied: h.takeApplied,

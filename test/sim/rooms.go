@@ -59,6 +59,8 @@ type opening struct {
 	users func(*auth.View)
 	// applied is called with applied entries; may be nil.
 	applied func([]*raftpb.Entry)
+	// hash runs the hash of a compaction beside the loop; may be nil.
+	hash func(step func() (more bool))
 	// inbox is the limit of the hub's inbox in bytes; 0 for the default.
 	inbox int
 }
@@ -73,7 +75,7 @@ func (o opening) open() (*rooms, error) {
 			Begin: o.begin, KeptEntries: o.kept,
 			Background: func(do func()) { do() },
 		},
-		CacheBytes: 1 << 10, Machine: machine.Options{MaxLearners: maxLearners, MinTTL: minTTL, OnAuthChange: o.users},
+		CacheBytes: 1 << 10, Machine: machine.Options{MaxLearners: maxLearners, MinTTL: minTTL, OnAuthChange: o.users, Hash: o.hash},
 		Applied:        o.applied,
 		OnLeaseChanges: o.leased, Watch: watch.Options{InboxBytes: o.inbox},
 	})

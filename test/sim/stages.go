@@ -79,6 +79,19 @@ func (h *host) applyNext() {
 	})
 }
 
+// hash runs the steps of a compaction's hash, each after a simulated disk latency. Entries are applied and snapshots
+// are installed in between.
+func (h *host) hash(step func() (more bool)) {
+	h.after(h.syncTime(), func() {
+		if step() {
+			h.hash(step)
+			return
+		}
+		h.core.ResumeSweep()
+		h.wake()
+	})
+}
+
 // Prepare implements replica.Stages.
 func (s *hostStages) Prepare() { s.core.PrepareLog() }
 
