@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -118,6 +119,20 @@ func TestTxn_RefusesAnAnswerThatCannotBeSent(t *testing.T) {
 	// The other branch, which is not taken, may be of any size.
 	_, err := call[pb.TxnResponse](t, conn, "KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{mark}, Failure: ops})
 	require.NoError(t, err)
+	// Only the keys that a limit or a filter leaves count. The key k is small, the first, and the newest.
+	require.NoError(t, put(t, conn, "k", 1))
+	revision = m.state.View().Keys.Revision
+	for name, few := range map[string]*pb.RangeRequest{
+		"sorted":       {Limit: 1, SortOrder: pb.RangeRequest_DESCEND, SortTarget: pb.RangeRequest_MOD},
+		"filtered":     {MinModRevision: revision},
+		"old revision": {Limit: 1, Revision: revision},
+	} {
+		few.Key, few.RangeEnd = []byte("k"), []byte("l")
+		ops := append(slices.Repeat([]*pb.RequestOp{rangeOp(few)}, 110), mark)
+		res, err := call[pb.TxnResponse](t, conn, "KV/Txn", &pb.TxnRequest{Success: ops})
+		require.NoError(t, err, name)
+		require.Len(t, res.Responses[109].GetResponseRange().Kvs, 1, name)
+	}
 }
 
 // If a client does not read, the member holds only a limited part of the replies, for each

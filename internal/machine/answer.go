@@ -132,6 +132,23 @@ func (p *path) flatten(to []*etcdserverpb.RequestOp) []*etcdserverpb.RequestOp {
 	return to
 }
 
+// AnswerBytes returns an upper bound for the bytes of the records in the answer to ops. It stops counting when the
+// bound exceeds most. Nested transactions are ignored; Chosen flattens them.
+func AnswerBytes(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64) (n int64) {
+	for _, op := range ops {
+		q := op.GetRequestRange()
+		if put := op.GetRequestPut(); put.GetPrevKv() {
+			q = &etcdserverpb.RangeRequest{Key: put.Key}
+		} else if del := op.GetRequestDeleteRange(); del.GetPrevKv() {
+			q = &etcdserverpb.RangeRequest{Key: del.Key, RangeEnd: del.RangeEnd}
+		}
+		if q != nil && n <= most {
+			n += v.AnswerBytes(q, most-n)
+		}
+	}
+	return n
+}
+
 // Held estimates the bytes of memory that the listings for ops need while the answer is read. Only ranges that are
 // sorted or filtered count. Nested transactions are ignored; Chosen flattens them.
 func Held(v *mvcc.View, ops []*etcdserverpb.RequestOp) (n int64) {

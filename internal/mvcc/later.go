@@ -75,6 +75,42 @@ func (v *View) Fits(q *etcdserverpb.RangeRequest, room *Room) bool {
 	return fits
 }
 
+// AnswerBytes returns an upper bound for the bytes of the records in the answer to a request. Fits counts the records
+// that are read; a limit or a filter may leave far fewer in the answer. The walk of the index ends early when the
+// bound exceeds most.
+func (v *View) AnswerBytes(q *etcdserverpb.RangeRequest, most int64) int64 {
+	if q.CountOnly {
+		return 0
+	}
+	rev := v.Revision
+	if q.Revision > 0 {
+		rev = q.Revision
+	}
+	var keys, all, largest, bound int64
+	add := func(key string, head *version) bool {
+		ver := head.liveAt(rev)
+		if ver == nil || outside(q, ver) {
+			return true
+		}
+		size := int64(ver.size)
+		if q.KeysOnly {
+			size = int64(len(key) + maxKeyValueOverhead)
+		}
+		keys, all, largest = keys+1, all+size, max(largest, size)
+		if bound = all; q.Limit <= 0 || keys <= q.Limit {
+			return bound <= most
+		}
+		bound = min(all, q.Limit*largest) // the order decides which keys are in the answer
+		return bound <= most && !natural(q)
+	}
+	if s := newSpan(q.Key, q.RangeEnd); s.ranged {
+		v.tree.ascend(s.lo, func(key string, head *version) bool { return (s.open || key < s.hi) && add(key, head) })
+	} else {
+		add(s.lo, v.tree.get(s.lo))
+	}
+	return bound
+}
+
 // sizeFor returns about how many bytes of a version a request reads.
 func sizeFor(q *etcdserverpb.RangeRequest, key string, v *version) int64 {
 	switch {

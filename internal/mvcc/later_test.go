@@ -1,7 +1,9 @@
 package mvcc
 
 import (
+	"bytes"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"testing"
 
@@ -222,4 +224,41 @@ func TestHeld_CountsAtTheRevisionOfTheRequest(t *testing.T) {
 	require.Zero(t, v.Held(q))
 	q.Revision = before
 	require.Greater(t, v.Held(q), int64(10_000))
+}
+
+// AnswerBytes is never below the size of the answer. Without a limit it is exact, except for requests for keys only.
+func TestAnswerBytes_BoundsTheAnswer(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	rng := rand.New(rand.NewPCG(1, 2))
+	key := func() []byte { return fmt.Appendf(nil, "k%02d", rng.IntN(40)) }
+	for range 200 {
+		if rng.IntN(5) > 0 {
+			u.Put(key(), make([]byte, rng.IntN(2000)), 0)
+		} else {
+			_, _, err := u.DeleteRange(key(), nil, nil)
+			require.NoError(t, err)
+		}
+		u.End()
+	}
+	v := commit(t, s, u)
+	sometimes := func(n int64) int64 { return rng.Int64N(n) * rng.Int64N(2) }
+	for range 3000 {
+		q := &etcdserverpb.RangeRequest{
+			Key: key(), RangeEnd: [][]byte{nil, {0}, key()}[rng.IntN(3)], Revision: sometimes(v.Revision), Limit: sometimes(8),
+			SortOrder: etcdserverpb.RangeRequest_SortOrder(sometimes(3)), SortTarget: etcdserverpb.RangeRequest_SortTarget(sometimes(5)),
+			MinModRevision: sometimes(v.Revision), KeysOnly: rng.IntN(4) == 0,
+		}
+		res, err := v.Range(q)
+		require.NoError(t, err)
+		size, bound := int64(len(bytes.Join(res.KVs, nil))), v.AnswerBytes(q, math.MaxInt64)
+		require.GreaterOrEqual(t, bound, size, "%v", q)
+		if q.Limit > 0 {
+			require.LessOrEqual(t, bound, q.Limit*2100, "%v", q)
+		} else if !q.KeysOnly {
+			require.Equal(t, size, bound, "%v", q)
+		}
+	}
 }

@@ -403,13 +403,15 @@ func filter(list []found, r *etcdserverpb.RangeRequest) []found {
 	if !filtered(r) {
 		return list
 	}
-	return slices.DeleteFunc(list, func(f found) bool {
-		m, c := f.version.main, f.version.create
-		return (r.MinModRevision != 0 && m < r.MinModRevision) ||
-			(r.MaxModRevision != 0 && m > r.MaxModRevision) ||
-			(r.MinCreateRevision != 0 && c < r.MinCreateRevision) ||
-			(r.MaxCreateRevision != 0 && c > r.MaxCreateRevision)
-	})
+	return slices.DeleteFunc(list, func(f found) bool { return outside(r, f.version) })
+}
+
+// outside reports whether a version is outside the revision bounds of a request.
+func outside(r *etcdserverpb.RangeRequest, v *version) bool {
+	return (r.MinModRevision != 0 && v.main < r.MinModRevision) ||
+		(r.MaxModRevision != 0 && v.main > r.MaxModRevision) ||
+		(r.MinCreateRevision != 0 && v.create < r.MinCreateRevision) ||
+		(r.MaxCreateRevision != 0 && v.create > r.MaxCreateRevision)
 }
 
 // order sorts list as requested. The list is in key order, and equal elements stay in that

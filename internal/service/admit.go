@@ -75,11 +75,7 @@ func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 			return err
 		}
 		const most = 8 * math.MaxInt32 // the index walk stops at this size
-		room := mvcc.Room{Bytes: most, Visits: math.MaxInt64}
-		if !machine.Fits(v.Keys, ops, &room) {
-			return tooLarge(most)
-		}
-		if size := most - room.Bytes; size > math.MaxInt32 {
+		if size := machine.AnswerBytes(v.Keys, ops, most); size > math.MaxInt32 {
 			return tooLarge(int(size))
 		}
 		if held := machine.Held(v.Keys, ops); held > listBudget || held > heavyList && !s.admitHeavy(c) {
