@@ -32,7 +32,7 @@ const (
 )
 
 // steady runs a mixed load against a member while one watch receives all changes. Once a minute it compacts the versions
-// that are older than a minute. Each figure has one value per minute.
+// that are older than a minute. Each figure but the last has one value per minute.
 func (b *suite) steady(ctx context.Context) (results, error) {
 	servers, err := b.open(ctx, b.ours)
 	defer closeAll(servers)
@@ -56,6 +56,11 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 	if err != nil {
 		return results{}, err
 	}
+	probe, err := probeDisk(b.dir)
+	if err != nil {
+		return results{}, err
+	}
+	defer probe.close()
 	figures := []figure{
 		{ID: "steady-memory", Name: "steady load: resident memory", Unit: "MB"},
 		{ID: "steady-files", Name: "steady load: descriptors", Unit: ""},
@@ -64,14 +69,17 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		{ID: "steady-sync", Name: "steady load: p99.9 of the log's syncs", Unit: "ms"},
 		// One slow sync delays all puts that arrive meanwhile, so it can decide their p99.9.
 		{ID: "steady-longest-sync", Name: "steady load: the longest sync of the log", Unit: "ms"},
+		{ID: "steady-probe", Name: "steady load: the longest sync of another file", Unit: "ms"},
+		{ID: "steady-beyond", Name: "steady load: p99.9 beyond that sync, worst minute", Unit: "ms", Worst: true},
 	}
 	before, err := s.syncs(ctx)
 	if err != nil {
 		return results{}, err
 	}
 	oldest := int64(0)
+	var allPuts []time.Duration
 	for minute := range b.minutes {
-		took, err := b.steadyMinute(ctx, d, all, minute)
+		puts, err := b.steadyMinute(ctx, d, all, minute)
 		if err != nil {
 			return results{}, err
 		}
@@ -88,12 +96,18 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		if err != nil {
 			return results{}, err
 		}
-		for i, v := range append(use, took.Seconds()*1e3, quantile(before, now, 0.999)*1e3, quantile(before, now, 1)*1e3) {
-			figures[i].Values, figures[i].Server = append(figures[i].Values, v), s.Name
+		disk, err := probe.takeLongest()
+		if err != nil {
+			return results{}, err
 		}
-		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms\n",
-			minute+1, figures[0].Values[minute], figures[1].Values[minute], figures[2].Values[minute], figures[3].Values[minute], figures[4].Values[minute],
-			figures[5].Values[minute])
+		allPuts = append(allPuts, puts...)
+		put, other := tailMillis(puts), disk.Seconds()*1e3
+		v := append(use, put, quantile(before, now, 0.999)*1e3, quantile(before, now, 1)*1e3, other, max(put-other, 0))
+		for i := range figures {
+			figures[i].Values, figures[i].Server = append(figures[i].Values, v[i]), s.Name
+		}
+		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms, of another file %.0f ms\n",
+			minute+1, v[0], v[1], v[2], v[3], v[4], v[5], v[6])
 		before = now
 		head, err := get(ctx, d.conns[0], &etcdserverpb.RangeRequest{Key: []byte{0}})
 		if err != nil {
@@ -106,11 +120,21 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		}
 		oldest = head.Header.Revision
 	}
-	return results{Figures: figures}, nil
+	whole := figure{ID: "steady-all-puts", Name: "steady load: p99.9 of the whole run", Unit: "ms", Server: s.Name, Values: []float64{tailMillis(allPuts)}}
+	return results{Figures: append(figures, whole)}, nil
 }
 
-// steadyMinute sends one minute of calls at a fixed rate, and returns the p99.9 latency of updates and creates.
-func (b *suite) steadyMinute(ctx context.Context, d *driver, all *objects, minute int) (time.Duration, error) {
+// tailMillis sorts latencies, and returns their p99.9 in milliseconds, or 0 if there are none.
+func tailMillis(latencies []time.Duration) float64 {
+	if len(latencies) == 0 {
+		return 0
+	}
+	slices.Sort(latencies)
+	return latencies[len(latencies)*999/1000].Seconds() * 1e3
+}
+
+// steadyMinute sends one minute of calls at a fixed rate, and returns the latencies of updates and creates.
+func (b *suite) steadyMinute(ctx context.Context, d *driver, all *objects, minute int) ([]time.Duration, error) {
 	calls := b.scaled(60 * steadyRate)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -136,10 +160,9 @@ func (b *suite) steadyMinute(ctx context.Context, d *driver, all *objects, minut
 	}
 	sent.Wait()
 	if ctx.Err() != nil {
-		return 0, context.Cause(ctx)
+		return nil, context.Cause(ctx)
 	}
-	slices.Sort(puts)
-	return puts[len(puts)*999/1000], nil
+	return puts, nil
 }
 
 // steadyCall makes call n of a steady load, and reports whether it has written a value.
