@@ -66,7 +66,7 @@ func (m *Machine) answer(id uint64, result any, err error) {
 // Sweep does the same as State.Sweep.
 func (m *Machine) Sweep() (more bool, err error) {
 	if !m.SweepDue() {
-		return m.State.Sweep()
+		return false, nil // a hash may end at any moment, and the sweep after it must be counted
 	}
 	began := time.Now()
 	if m.sweeping.IsZero() {
