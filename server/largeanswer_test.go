@@ -106,10 +106,16 @@ func TestTxn_RefusesAnAnswerThatCannotBeSent(t *testing.T) {
 	}
 	revision := m.state.View().Keys.Revision
 	mark := putOp(&pb.PutRequest{Key: []byte("mark")})
+	var touch []*pb.RequestOp
+	for i := range 20 {
+		touch = append(touch, putOp(&pb.PutRequest{Key: fmt.Appendf(nil, "k%d", i), IgnoreValue: true}))
+	}
+	touched := rangeOp(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), MinModRevision: revision + 1})
 	for name, txn := range map[string]*pb.TxnRequest{
-		"reads":  {Success: ops},
-		"writes": {Success: append([]*pb.RequestOp{mark}, ops...)},
-		"nested": {Success: []*pb.RequestOp{mark, nested(ops[:60], nil), nested(ops[60:], nil)}},
+		"reads":    {Success: ops},
+		"own puts": {Success: append(touch, slices.Repeat([]*pb.RequestOp{touched}, 105)...)},
+		"writes":   {Success: append([]*pb.RequestOp{mark}, ops...)},
+		"nested":   {Success: []*pb.RequestOp{mark, nested(ops[:60], nil), nested(ops[60:], nil)}},
 	} {
 		_, err := call[pb.TxnResponse](t, conn, "KV/Txn", txn)
 		require.Equal(t, codes.ResourceExhausted, status.Code(err), "%s: %v", name, err)

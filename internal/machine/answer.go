@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/mvcc"
 )
@@ -132,11 +134,17 @@ func (p *path) flatten(to []*etcdserverpb.RequestOp) []*etcdserverpb.RequestOp {
 	return to
 }
 
-// AnswerBytes returns an upper bound for the bytes of the records in the answer to ops. It stops counting when the
-// bound exceeds most. Nested transactions are ignored; Chosen flattens them.
+// AnswerBytes returns an upper bound for the bytes of the records in the answer to ops, as far as the view has their
+// keys and sizes. It stops counting when the bound exceeds most. Nested transactions are ignored; Chosen flattens them.
 func AnswerBytes(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64) (n int64) {
+	wrote := false
 	for _, op := range ops {
 		q := op.GetRequestRange()
+		if q != nil && wrote { // the put may have raised the revisions of a key above these bounds
+			q = proto.CloneOf(q)
+			q.MinModRevision, q.MinCreateRevision = 0, 0
+		}
+		wrote = wrote || op.GetRequestPut() != nil
 		if put := op.GetRequestPut(); put.GetPrevKv() {
 			q = &etcdserverpb.RangeRequest{Key: put.Key}
 		} else if del := op.GetRequestDeleteRange(); del.GetPrevKv() {
@@ -150,10 +158,10 @@ func AnswerBytes(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64) (n int
 }
 
 // Held estimates the bytes of memory that the listings for ops need while the answer is read. Only ranges that are
-// sorted or filtered count. Nested transactions are ignored; Chosen flattens them.
-func Held(v *mvcc.View, ops []*etcdserverpb.RequestOp) (n int64) {
+// sorted or filtered count. It stops counting when the sum exceeds most. Nested transactions are ignored; Chosen flattens them.
+func Held(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64) (n int64) {
 	for _, op := range ops {
-		if r := op.GetRequestRange(); r != nil {
+		if r := op.GetRequestRange(); r != nil && n <= most {
 			n += v.Held(r)
 		}
 	}

@@ -74,11 +74,16 @@ func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 		if err != nil {
 			return err
 		}
-		const most = 8 * math.MaxInt32 // the index walk stops at this size
+		// This check is the first, because it also limits the keys that AnswerBytes visits for sorted and filtered ranges.
+		held := machine.Held(v.Keys, ops, listBudget)
+		if held > listBudget {
+			return errs.TooManyRequests
+		}
+		const most = 8 * math.MaxInt32 // larger answers are not measured
 		if size := machine.AnswerBytes(v.Keys, ops, most); size > math.MaxInt32 {
 			return tooLarge(int(size))
 		}
-		if held := machine.Held(v.Keys, ops); held > listBudget || held > heavyList && !s.admitHeavy(c) {
+		if held > heavyList && !s.admitHeavy(c) {
 			return errs.TooManyRequests
 		}
 		return nil
