@@ -635,3 +635,23 @@ func TestReplay_HidesItsFiles(t *testing.T) {
 	})
 	require.NoError(t, err)
 }
+
+// The states after a base do not depend on the entries before it.
+func TestRestore_IgnoresDamageBeforeTheBase(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, 1)
+	defer w.Close()
+	w.Take(h.put([]byte("before the base")))
+	require.NoError(t, w.Write())
+	require.True(t, w.BaseDue())
+	h.base(fs)
+	w.Take(h.put([]byte("after the base")))
+	require.NoError(t, w.Write())
+
+	path := filepath.Join("archive", segmentName(1))
+	content, err := fs.ReadFile(path)
+	require.NoError(t, err)
+	content[bytes.Index(content, []byte("before the base"))]++
+	require.NoError(t, fs.WriteFile(path, content))
+	h.requireRevision(fs, h.machine.View().Keys.Revision)
+}

@@ -20,6 +20,7 @@ func (w *Writer) BaseDue() bool {
 	}
 	w.wantBase.Store(false)
 	w.since, w.baseMade = 0, now
+	w.endSegment() // a file is read from its start, so damage to entries before the base would hide those after it
 	return true
 }
 
