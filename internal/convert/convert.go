@@ -93,7 +93,7 @@ func (c *conversion) lockDatabase() (io.Closer, error) {
 func (c *conversion) locked(do func() error) error {
 	lock, err := c.FS.Lock(c.path(lockFile))
 	if err != nil {
-		return fmt.Errorf("--data-dir %s is %w: lock %s: %w", c.Path, datadir.ErrInUse, c.path(lockFile), err)
+		return datadir.LockError(c.Path, c.path(lockFile), err)
 	}
 	return errors.Join(do(), lock.Close())
 }

@@ -63,10 +63,8 @@ func openDirectory(disk vfs.FS, path, log string, locked func()) (*directory, er
 		return nil, fmt.Errorf("--data-dir: %w", err)
 	}
 	var err error
-	if d.lock, err = disk.Lock(disk.PathJoin(path, lockFile)); errors.As(err, new(*fs.PathError)) { // the file cannot be opened
-		return nil, fmt.Errorf("--data-dir: %w", err)
-	} else if err != nil {
-		return nil, fmt.Errorf("--data-dir %s is %w: lock %s: %w", path, ErrInUse, disk.PathJoin(path, lockFile), err)
+	if d.lock, err = disk.Lock(disk.PathJoin(path, lockFile)); err != nil {
+		return nil, LockError(path, disk.PathJoin(path, lockFile), err)
 	}
 	if locked != nil {
 		locked()
@@ -75,6 +73,15 @@ func openDirectory(disk vfs.FS, path, log string, locked func()) (*directory, er
 		return nil, errors.Join(err, d.lock.Close())
 	}
 	return d, nil
+}
+
+// LockError describes the error of locking the file lock in the data directory path. The result wraps ErrInUse, unless
+// the file could not be opened.
+func LockError(path, lock string, err error) error {
+	if errors.As(err, new(*fs.PathError)) && !errors.Is(err, syscall.EAGAIN) {
+		return fmt.Errorf("--data-dir: %w", err)
+	}
+	return fmt.Errorf("--data-dir %s is %w: lock %s: %w", path, ErrInUse, lock, err)
 }
 
 // file is the path of a file that belongs to the member's data.

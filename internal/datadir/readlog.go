@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -21,11 +22,13 @@ func ReadLog(disk vfs.FS, path, log string) (content *wal.Content, err error) {
 	} else if err != nil {
 		return nil, wrap(err)
 	}
-	held, err := Private(disk).Lock(lock)
-	if err != nil {
-		return nil, fmt.Errorf("%s is %w: lock %s: %w", path, ErrInUse, lock, err)
+	switch held, refusal := Private(disk).Lock(lock); {
+	case refusal == nil:
+		defer func() { err = errors.Join(err, held.Close()) }()
+	case errors.Is(refusal, syscall.EROFS): // the lock needs a writable file; a read-only copy is read without it
+	default:
+		return nil, LockError(path, lock, refusal)
 	}
-	defer func() { err = errors.Join(err, held.Close()) }()
 	places := []string{log}
 	if log == "" {
 		places = []string{d.markedLog(), d.file(logDir), disk.PathJoin(path, releasedLog)}

@@ -1,0 +1,42 @@
+package datadir
+
+import (
+	"io"
+	"io/fs"
+	"syscall"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/internal/member"
+	"etcd.alt/internal/wal"
+)
+
+// unlockable is a disk on which the lock file cannot be opened.
+type unlockable struct {
+	vfs.FS
+	why syscall.Errno
+}
+
+func (u unlockable) Lock(name string) (io.Closer, error) {
+	return nil, &fs.PathError{Op: "open", Path: name, Err: u.why}
+}
+
+func TestReadLog_WithoutAWritableLockFile(t *testing.T) {
+	dir := t.TempDir()
+	d, err := Open(Options{
+		FS: vfs.Default, Path: dir, WAL: wal.Options{SegmentBytes: 1 << 20},
+		Begin: NewCluster(1, []member.Member{{ID: 1, Name: "one", PeerURLs: []string{"http://127.0.0.1:1"}}}),
+	})
+	require.NoError(t, err)
+	require.NoError(t, d.Log.Close())
+	require.NoError(t, d.Close())
+
+	content, err := ReadLog(unlockable{vfs.Default, syscall.EROFS}, dir, "")
+	require.NoError(t, err)
+	require.Len(t, content.Entries, 1)
+	_, err = ReadLog(unlockable{vfs.Default, syscall.EACCES}, dir, "")
+	require.ErrorIs(t, err, fs.ErrPermission)
+	require.NotErrorIs(t, err, ErrInUse)
+}
