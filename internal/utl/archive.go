@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,32 +13,42 @@ import (
 	"go.uber.org/zap"
 
 	"etcd.alt/internal/archive"
+	"etcd.alt/internal/backup"
+	"etcd.alt/internal/store"
 )
 
-// fromArchive writes a snapshot file of the archived state at --revision or --time. The file is in a temporary
-// directory beside the data directory. The caller deletes that temporary directory.
-func (t *tool) fromArchive(r *restore) (path string, err error) {
+// restoreArchive makes the data directory from the archived state at --revision or --time. The state is rebuilt in a
+// temporary directory inside the data directory, which is the only place known to be writable and meant for the data.
+func (t *tool) restoreArchive(r *restore) error {
 	moment, err := r.moment()
 	if err != nil {
-		return "", &failure{exitArguments, err}
+		return &failure{exitArguments, err}
 	}
 	dir, err := memberArchive(r.archive)
 	if err != nil {
-		return "", &failure{exitError, err}
+		return &failure{exitError, err}
 	}
-	beside := filepath.Dir(r.dataDir)
-	if err := os.MkdirAll(beside, 0o700); err != nil {
-		return "", &failure{exitError, err}
-	}
-	scratch, err := os.MkdirTemp(beside, "restoring-*")
-	if err != nil {
-		return "", &failure{exitError, err}
-	}
-	defer func() {
+	return t.logRestore(dir, r, func(s *store.Store) (a store.Applied, err error) {
+		scratch, err := os.MkdirTemp(r.dataDir, "restoring-*")
 		if err != nil {
-			err = &failure{exitError, errors.Join(err, os.RemoveAll(scratch))}
+			return a, err
 		}
-	}()
+		defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+		path, err := t.fromArchive(dir, moment, scratch)
+		if err != nil {
+			return a, err
+		}
+		file, err := backup.Open(vfs.Default, path)
+		if err != nil {
+			return a, err
+		}
+		defer file.Close()
+		return r.fill(s, file)
+	})
+}
+
+// fromArchive writes the state of the archive in dir at a moment as a snapshot file in scratch, and returns its path.
+func (t *tool) fromArchive(dir string, moment archive.Moment, scratch string) (path string, err error) {
 	out, err := os.Create(filepath.Join(scratch, "snapshot.db"))
 	if err != nil {
 		return "", err
@@ -78,22 +89,27 @@ func (r *restore) moment() (m archive.Moment, err error) {
 	return m, nil
 }
 
-// memberArchive returns the archive directory of one member: dir if it contains files, otherwise its only subdirectory.
+// memberArchive returns the archive directory of one member: dir or its only subdirectory with the files of an archive.
+// Other entries, such as lost+found, are ignored.
 func memberArchive(dir string) (string, error) {
 	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return "", err
+	if err != nil || slices.ContainsFunc(entries, isArchiveFile) {
+		return dir, err
 	}
 	var members []string
 	for _, e := range entries {
-		if !e.IsDir() {
-			return dir, nil
+		if !e.IsDir() || e.Name() == "lost+found" {
+			continue
 		}
-		members = append(members, filepath.Join(dir, e.Name()))
+		// A directory that cannot be read may be an archive.
+		path := filepath.Join(dir, e.Name())
+		if files, err := os.ReadDir(path); err != nil || slices.ContainsFunc(files, isArchiveFile) {
+			members = append(members, path)
+		}
 	}
 	switch len(members) {
 	case 0:
-		return "", fmt.Errorf("--archive %s is empty", dir)
+		return "", fmt.Errorf("--archive %s is empty, or has no files of an archive", dir)
 	case 1:
 		return members[0], nil
 	}
@@ -105,6 +121,11 @@ func memberArchive(dir string) (string, error) {
 		}
 	}
 	return "", fmt.Errorf("--archive %s has %d archives: name one of them%s", dir, len(members), &list)
+}
+
+// isArchiveFile reports whether e has the name of a base or of a file of entries.
+func isArchiveFile(e os.DirEntry) bool {
+	return !e.IsDir() && (strings.HasPrefix(e.Name(), "base-") || strings.HasPrefix(e.Name(), "entries-"))
 }
 
 // archivedSince returns the time of the oldest base snapshot in the archive of a member, or the zero time if there is

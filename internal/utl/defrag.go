@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
@@ -53,24 +52,20 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 	return err
 }
 
-// lockRetry is the pause before a locked directory is tried again.
-const lockRetry = 100 * time.Millisecond
-
-// openMember opens the data of a stopped member. If the directory is locked, it retries until
-// --timeout.
-func (t *tool) openMember(dir, log string) (*datadir.Data, error) {
+// openMember opens the data of a stopped member.
+func (t *tool) openMember(dir, log string) (d *datadir.Data, err error) {
 	if _, err := os.Stat(dir); err != nil {
 		return nil, err
 	}
-	for until := time.Now().Add(t.timeout); ; time.Sleep(lockRetry) {
-		d, err := datadir.Open(datadir.Options{
+	t.warnOfOwner(dir)
+	err = t.whenStopped(func() (err error) {
+		d, err = datadir.Open(datadir.Options{
 			FS: vfs.Default, Path: dir, Log: log, WAL: wal.Options{Salt: rand.Uint64()},
 			Begin: func() (datadir.Beginning, error) {
 				return datadir.Beginning{}, errors.New("there is no data of a member")
 			},
 		})
-		if !errors.Is(err, datadir.ErrInUse) || time.Now().After(until) {
-			return d, err
-		}
-	}
+		return err
+	})
+	return d, err
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
@@ -49,14 +48,13 @@ files have the hashes of passwords, as the log of the member does.`,
 	return cmd
 }
 
-// readLog reads the log of a stopped member. If the directory is locked, it retries until --timeout.
-func (t *tool) readLog(dir, log string) (*wal.Content, error) {
-	for until := time.Now().Add(t.timeout); ; time.Sleep(lockRetry) {
-		content, err := datadir.ReadLog(vfs.Default, dir, log)
-		if !errors.Is(err, datadir.ErrInUse) || time.Now().After(until) {
-			return content, err
-		}
-	}
+// readLog reads the log of a stopped member.
+func (t *tool) readLog(dir, log string) (content *wal.Content, err error) {
+	err = t.whenStopped(func() (err error) {
+		content, err = datadir.ReadLog(vfs.Default, dir, log)
+		return err
+	})
+	return content, err
 }
 
 // entryLine is an entry as dump-log prints it.
@@ -100,7 +98,7 @@ func (t *tool) writeUpstreamLog(c *wal.Content, dir string) error {
 	log := &upstream.Log{ClusterID: c.ClusterID, MemberID: c.MemberID, Entries: c.Entries, HardState: c.HardState}
 	// The initial snapshot record has no ConfState, as in upstream's logs before 3.5.
 	if err := upstream.WriteLog(fs, dir, log, &raftpb.SnapshotMetadata{Index: &c.Prev.Index, Term: &c.Prev.Term}); err != nil {
-		return err
+		return errors.Join(err, clean(dir)) // a part of the file would look like a log with a torn end
 	}
 	t.log.Info("wrote the log", zap.String("dir", dir), zap.Uint64("after-index", c.Prev.Index), zap.Int("entries", len(c.Entries)))
 	return nil

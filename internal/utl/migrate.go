@@ -42,6 +42,9 @@ The old data stays in the directory.`,
 		if !ok || n.Less(oldestUpstream) || newestUpstream.Less(n) {
 			return &failure{exitError, fmt.Errorf("--target-version %q is not supported: it is from %s to %s", *target, oldestUpstream.Short(), newestUpstream.Short())}
 		}
+		if !*back && n.Less(newestUpstream) {
+			return &failure{exitError, fmt.Errorf("--target-version %s needs --to-upstream: without it, the data is converted for this program", *target)}
+		}
 		o := convert.Options{FS: vfs.Default, Path: *dir, Log: *log, Lock: upstream.Lock, Logger: t.log}
 		migrate := convert.FromUpstream
 		if *back {
@@ -51,7 +54,8 @@ The old data stays in the directory.`,
 		if err != nil {
 			return &failure{exitError, err}
 		}
-		if err := migrate(o); err != nil {
+		t.warnOfOwner(*dir)
+		if err := t.whenStopped(func() error { return migrate(o) }); err != nil {
 			return &failure{exitError, err}
 		}
 		// Every conversion renames a directory, even a resumed one. Unchanged names mean that

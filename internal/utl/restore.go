@@ -61,11 +61,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 			if err := r.check(cmd.Context()); err != nil {
 				return err
 			}
-			path, err := t.fromArchive(r)
-			if err != nil {
-				return err
-			}
-			return errors.Join(t.restore(path, r), os.RemoveAll(filepath.Dir(path)))
+			return t.restoreArchive(r)
 		}
 		path, err := file(cmd, args)
 		if err != nil {
@@ -105,43 +101,58 @@ func (r *restore) check(ctx context.Context) error {
 	return nil
 }
 
-func (t *tool) restore(path string, r *restore) (err error) {
+// restore makes the data directory from a snapshot file.
+func (t *tool) restore(path string, r *restore) error {
 	file, err := open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+	return t.logRestore(path, r, func(s *store.Store) (store.Applied, error) { return r.fill(s, file) })
+}
+
+// logRestore makes the data directory with r.make, and logs the start and the end. path names the source.
+func (t *tool) logRestore(path string, r *restore, fill func(*store.Store) (store.Applied, error)) error {
 	fields := []zap.Field{zap.String("path", path), zap.String("data-dir", r.dataDir), zap.String("wal-dir", datadir.LogPath(vfs.Default, r.dataDir, r.walDir))}
-	if !r.skipHash {
-		if err := file.Verify(); errors.Is(err, backup.ErrNoHash) {
-			return &failure{exitError, fmt.Errorf("%w: give --skip-hash-check to restore it", err)}
-		} else if err != nil {
-			return &failure{exitError, err}
-		}
-	}
 	t.log.Info("restoring snapshot", fields...)
-	if err := r.make(file); err != nil {
+	if err := r.make(fill); err != nil {
 		return &failure{exitError, err}
 	}
 	t.log.Info("restored snapshot", fields...)
 	return nil
 }
 
+// fill checks the hash of a snapshot file, and writes its state into s.
+func (r *restore) fill(s *store.Store, file *backup.File) (store.Applied, error) {
+	if !r.skipHash {
+		if err := file.Verify(); errors.Is(err, backup.ErrNoHash) {
+			return store.Applied{}, fmt.Errorf("%w: give --skip-hash-check to restore it", err)
+		} else if err != nil {
+			return store.Applied{}, err
+		}
+	}
+	return file.Restore(s, r.options)
+}
+
 // make creates the data directory. If another process has put data there since r.check ran, make
 // fails and leaves that data in place.
-func (r *restore) make(file *backup.File) error {
+//
+// While fill runs, the directory is locked and marked as unfinished. All slow work belongs into fill: if the process is
+// killed before the mark exists, a member would start on the directory as a new, empty cluster.
+func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 	_, self, err := r.cluster.Members(context.Background())
 	if err != nil {
 		return err
 	}
-	empty := false
+	_, err = os.Lstat(r.dataDir)
+	existed, empty := err == nil, false
 	d, err := datadir.Open(datadir.Options{
 		FS: vfs.Default, Path: r.dataDir, Log: r.walDir,
 		WAL: wal.Options{Salt: rand.Uint64()},
 		Begin: func() (datadir.Beginning, error) {
 			return datadir.Beginning{Self: self.ID, Members: r.options.Members, Fill: func(s *store.Store) (store.Applied, error) {
 				empty = true // the bootstrap has found no data in either directory
-				return file.Restore(s, r.options)
+				return fill(s)
 			}}, nil
 		},
 	})
@@ -152,12 +163,14 @@ func (r *restore) make(file *backup.File) error {
 	case !empty && err == nil:
 		return fmt.Errorf("--data-dir %q is not empty any more: another process has made data there", r.dataDir)
 	case empty && err != nil:
-		return errors.Join(err, clean(r.dataDir), clean(r.walDir))
+		if err = errors.Join(err, clean(r.dataDir), clean(r.walDir)); !existed {
+			err = errors.Join(err, os.Remove(r.dataDir))
+		}
 	}
 	return err
 }
 
-// clean deletes the files of a failed restore from a directory that was empty before.
+// clean deletes the files of a failed command from a directory that was empty before.
 func clean(dir string) error {
 	if dir == "" {
 		return nil

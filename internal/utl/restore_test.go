@@ -10,6 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"go.uber.org/zap/zaptest/observer"
 
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/peerurl"
@@ -76,21 +78,49 @@ func TestRestore_LeavesALogThatCameMeanwhile(t *testing.T) {
 	require.Len(t, left.Entries, len(entries))
 }
 
-// The files that a restore from an archive makes on its way have all keys, too.
-func TestRestore_FromAnArchive(t *testing.T) {
-	archive := t.TempDir()
-	require.NoError(t, os.Rename(snapshot(t), filepath.Join(archive, "base-0000000000000064-43-1000000.db")))
-	above := filepath.Join(t.TempDir(), "new")
-	r := &restore{dataDir: filepath.Join(above, "data"), archive: archive, revision: 43}
-	path, err := (&tool{log: zap.NewNop()}).fromArchive(r)
+// The replay of an archive may take minutes. If the process is killed meanwhile, no member starts on the directory. The
+// temporary files are inside it, and private.
+func TestRestore_MarksTheDirectoryBeforeItReadsAnArchive(t *testing.T) {
+	archive, above, killed := archiveAt43(t), t.TempDir(), filepath.Join(t.TempDir(), "killed")
+	r := &restore{dataDir: filepath.Join(above, "data"), archive: archive, revision: 43, advertised: "http://127.0.0.1:1", cluster: peerurl.Cluster{Name: "one", Initial: "one=http://127.0.0.1:1"}}
+	require.NoError(t, r.check(t.Context()))
+	core, _ := observer.New(zap.InfoLevel)
+	log := zap.New(core, zap.Hooks(func(e zapcore.Entry) error {
+		if e.Message != "reading the archive" {
+			return nil
+		}
+		scratch, err := filepath.Glob(filepath.Join(r.dataDir, "restoring-*"))
+		require.NoError(t, err)
+		require.Len(t, scratch, 1)
+		info, err := os.Stat(scratch[0])
+		require.NoError(t, err)
+		require.Zero(t, info.Mode().Perm()&0o077)
+		require.NoError(t, os.CopyFS(killed, os.DirFS(r.dataDir)))
+		return nil
+	}))
+	require.NoError(t, (&tool{log: log}).restoreArchive(r))
+	left, err := filepath.Glob(filepath.Join(r.dataDir, "restoring-*"))
 	require.NoError(t, err)
-	info, err := os.Stat(filepath.Dir(path))
-	require.NoError(t, err)
-	require.Zero(t, info.Mode().Perm()&0o077)
-	require.NoError(t, os.RemoveAll(filepath.Dir(path)))
+	require.Empty(t, left)
 
-	run(t, 0, "snapshot", "restore", "--archive", archive, "--revision", "43", "--data-dir", r.dataDir)
-	_, errs := run(t, exitError, "snapshot", "restore", "--archive", archive, "--revision", "44", "--data-dir", filepath.Join(above, "other"))
+	_, err = datadir.Open(datadir.Options{FS: vfs.Default, Path: killed, Begin: datadir.NewCluster(1, r.options.Members)})
+	require.ErrorContains(t, err, "a restore into it was cut short")
+}
+
+// archiveAt43 returns the archive of a member that ends at revision 43.
+func archiveAt43(t *testing.T) string {
+	archive := filepath.Join(t.TempDir(), "aa")
+	require.NoError(t, os.Mkdir(archive, 0o700))
+	require.NoError(t, os.Rename(snapshot(t), filepath.Join(archive, "base-0000000000000064-43-1000000.db")))
+	return archive
+}
+
+func TestRestore_FromAnArchive(t *testing.T) {
+	archives, above := filepath.Dir(archiveAt43(t)), filepath.Join(t.TempDir(), "new")
+	require.NoError(t, os.WriteFile(filepath.Join(archives, "README"), nil, 0o600))
+	require.NoError(t, os.Mkdir(filepath.Join(archives, "lost+found"), 0o700))
+	run(t, 0, "snapshot", "restore", "--archive", archives, "--revision", "43", "--data-dir", filepath.Join(above, "data"))
+	_, errs := run(t, exitError, "snapshot", "restore", "--archive", archives, "--revision", "44", "--data-dir", filepath.Join(above, "other"))
 	require.Contains(t, errs, "ends at revision 43")
 	names, err := os.ReadDir(above)
 	require.NoError(t, err)
