@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -187,4 +189,35 @@ func (l *lives) copy() error {
 	require.NoError(l.t, l.h.compare(copied.Records(Revision{}, Revision{})))
 	require.NoError(l.t, copied.Close())
 	return l.fs.RemoveAll(dir)
+}
+
+// The last cursor over replaced tables needs the engine's lock to close. The engine may fail while the cursor waits for it.
+func TestCursor_ClosesWhenTheEngineFailsMeanwhile(t *testing.T) {
+	var s *Store
+	var failing atomic.Bool
+	locked := make(chan struct{})
+	s, err := Open(Options{FS: disk.New(), Dir: testDir, DisableAutomaticCompactions: true, OnFlush: func() {
+		if failing.Load() {
+			close(locked)
+			time.Sleep(100 * time.Millisecond) // Close begins to wait
+			s.fatal(syscall.EIO)
+		}
+	}})
+	require.NoError(t, err)
+	h := newHistory(s, 1, 300)
+	require.NoError(t, h.commit())
+	c := s.Entries(Revision{}, Revision{})
+	require.NoError(t, h.flush())
+	require.NoError(t, h.commit())
+	failing.Store(true)
+	require.NoError(t, s.StartFlush())
+	<-locked
+	closed := make(chan error, 1)
+	go func() { closed <- c.Close() }()
+	select {
+	case err := <-closed:
+		require.NoError(t, err)
+	case <-time.After(10 * time.Second):
+		t.Fatal("the cursor still waits for the lock")
+	}
 }

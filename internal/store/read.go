@@ -20,8 +20,9 @@ type reader struct {
 	enter  func() error // if it returns nil, leave must be called
 	leave  func()
 	alive  func() error
-	damage func(error) // marks the store as dead because a file is damaged
-	stuck  atomic.Bool // the engine has failed to write, and may hold its locks for ever
+	damage func(error)   // marks the store as dead because a file is damaged
+	stuck  atomic.Bool   // the engine has failed to write, and may hold its locks for ever
+	failed chan struct{} // closed when stuck is set
 
 	records  *segment.Log
 	inEngine atomic.Bool // there may be records in the engine
@@ -195,10 +196,12 @@ func (c *Cursor) Close() error {
 	open := *c
 	c.iter, c.old = nil, nil
 	err := open.iter.Error()
-	if c.reader.stuck.Load() {
-		go func() { _ = open.release() }() // it may never return
-	} else {
-		err = open.release()
+	// An iterator may need the engine's lock to close. An engine that fails to write keeps that lock for ever.
+	released := make(chan error, 1)
+	go func() { released <- open.release() }()
+	select {
+	case err = <-released:
+	case <-c.reader.failed:
 	}
 	if err != nil && c.err == nil {
 		c.err = fmt.Errorf("store: scan: %w", c.reader.cause(err))

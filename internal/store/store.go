@@ -43,9 +43,8 @@ type Store struct {
 		signal chan struct{} // closed once err is set
 		err    error
 	}
-	failed  chan struct{} // closed when stuck is set
-	torn    string        // the manifest, if its end was damaged at Open
-	damaged atomic.Bool   // the store died from reading a damaged file, so the engine can still be closed
+	torn    string      // the manifest, if its end was damaged at Open
+	damaged atomic.Bool // the store died from reading a damaged file, so the engine can still be closed
 }
 
 // Open opens the store in o.Dir, or creates it. It checks the version of the format. The caller
