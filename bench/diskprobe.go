@@ -19,8 +19,9 @@ type diskProbe struct {
 	running sync.WaitGroup
 	mu      struct {
 		sync.Mutex
-		longest time.Duration
-		err     error
+		syncs periods   // that have ended since the last take
+		began time.Time // of the running sync; zero between two syncs
+		err   error
 	}
 }
 
@@ -38,12 +39,10 @@ func probeDisk(dir string) (*diskProbe, error) {
 func (p *diskProbe) routineSync() {
 	sector := make([]byte, 512)
 	for {
-		began := time.Now()
+		p.begin()
 		_, err := p.file.WriteAt(sector, 0)
 		err = errors.Join(err, p.file.SyncData())
-		p.mu.Lock()
-		p.mu.longest, p.mu.err = max(p.mu.longest, time.Since(began)), err
-		p.mu.Unlock()
+		p.end(err)
 		if err != nil {
 			return
 		}
@@ -55,13 +54,30 @@ func (p *diskProbe) routineSync() {
 	}
 }
 
-// takeLongest returns the longest sync since the last call, or the error that has ended the probe.
-func (p *diskProbe) takeLongest() (time.Duration, error) {
+func (p *diskProbe) begin() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	longest := p.mu.longest
-	p.mu.longest = 0
-	return longest, p.mu.err
+	p.mu.began = time.Now()
+}
+
+func (p *diskProbe) end(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.syncs = append(p.mu.syncs, period{p.mu.began, time.Now()})
+	p.mu.began, p.mu.err = time.Time{}, err
+}
+
+// take returns the syncs since the last call, or the error that has ended the probe. A running sync is divided between
+// this call and the next.
+func (p *diskProbe) take() (periods, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	syncs := p.mu.syncs
+	p.mu.syncs = nil
+	if now := time.Now(); !p.mu.began.IsZero() {
+		syncs, p.mu.began = append(syncs, period{p.mu.began, now}), now
+	}
+	return syncs, p.mu.err
 }
 
 func (p *diskProbe) close() {

@@ -32,7 +32,7 @@ const (
 )
 
 // steady runs a mixed load against a member while one watch receives all changes. Once a minute it compacts the versions
-// that are older than a minute. Each figure but the last has one value per minute.
+// that are older than a minute. Most figures have one value per minute.
 func (b *suite) steady(ctx context.Context) (results, error) {
 	servers, err := b.open(ctx, b.ours)
 	defer closeAll(servers)
@@ -71,14 +71,17 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		{ID: "steady-longest-sync", Name: "steady load: the longest sync of the log", Unit: "ms"},
 		{ID: "steady-probe", Name: "steady load: the longest sync of another file", Unit: "ms"},
 		{ID: "steady-beyond", Name: "steady load: p99.9 beyond that sync, worst minute", Unit: "ms", Worst: true},
+		// A put may wait for several slow syncs, so each put is also measured without the time in which the probe waited.
+		{ID: "steady-outside", Name: "steady load: p99.9 outside those syncs, worst minute", Unit: "ms", Worst: true},
 	}
 	before, err := s.syncs(ctx)
 	if err != nil {
 		return results{}, err
 	}
 	oldest := int64(0)
-	var allPuts []time.Duration
+	var allPuts, allOutside []time.Duration
 	for minute := range b.minutes {
+		began := time.Now()
 		puts, err := b.steadyMinute(ctx, d, all, minute)
 		if err != nil {
 			return results{}, err
@@ -96,18 +99,23 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		if err != nil {
 			return results{}, err
 		}
-		disk, err := probe.takeLongest()
+		disk, err := probe.take()
 		if err != nil {
 			return results{}, err
 		}
-		allPuts = append(allPuts, puts...)
-		put, other := tailMillis(puts), disk.Seconds()*1e3
-		v := append(use, put, quantile(before, now, 0.999)*1e3, quantile(before, now, 1)*1e3, other, max(put-other, 0))
+		var took, outside []time.Duration
+		for _, p := range puts {
+			took, outside = append(took, p.length()), append(outside, disk.outside(p))
+		}
+		allPuts, allOutside = append(allPuts, took...), append(allOutside, outside...)
+		longest := disk.longest()
+		put, other := tailMillis(took), longest.length().Seconds()*1e3
+		v := append(use, put, quantile(before, now, 0.999)*1e3, quantile(before, now, 1)*1e3, other, max(put-other, 0), tailMillis(outside))
 		for i := range figures {
 			figures[i].Values, figures[i].Server = append(figures[i].Values, v[i]), s.Name
 		}
-		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms, of another file %.0f ms\n",
-			minute+1, v[0], v[1], v[2], v[3], v[4], v[5], v[6])
+		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms, of another file %.0f ms (second %.0f), p99.9 outside its syncs %.1f ms\n",
+			minute+1, v[0], v[1], v[2], v[3], v[4], v[5], v[6], longest.begin.Sub(began).Seconds(), v[8])
 		before = now
 		head, err := get(ctx, d.conns[0], &etcdserverpb.RangeRequest{Key: []byte{0}})
 		if err != nil {
@@ -120,8 +128,10 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		}
 		oldest = head.Header.Revision
 	}
-	whole := figure{ID: "steady-all-puts", Name: "steady load: p99.9 of the whole run", Unit: "ms", Server: s.Name, Values: []float64{tailMillis(allPuts)}}
-	return results{Figures: append(figures, whole)}, nil
+	return results{Figures: append(figures,
+		figure{ID: "steady-all-puts", Name: "steady load: p99.9 of the whole run", Unit: "ms", Server: s.Name, Values: []float64{tailMillis(allPuts)}},
+		figure{ID: "steady-all-outside", Name: "steady load: the same outside the syncs of another file", Unit: "ms", Server: s.Name, Values: []float64{tailMillis(allOutside)}},
+	)}, nil
 }
 
 // tailMillis sorts latencies, and returns their p99.9 in milliseconds, or 0 if there are none.
@@ -133,14 +143,14 @@ func tailMillis(latencies []time.Duration) float64 {
 	return latencies[len(latencies)*999/1000].Seconds() * 1e3
 }
 
-// steadyMinute sends one minute of calls at a fixed rate, and returns the latencies of updates and creates.
-func (b *suite) steadyMinute(ctx context.Context, d *driver, all *objects, minute int) ([]time.Duration, error) {
+// steadyMinute sends one minute of calls at a fixed rate, and returns the periods of updates and creates.
+func (b *suite) steadyMinute(ctx context.Context, d *driver, all *objects, minute int) ([]period, error) {
 	calls := b.scaled(60 * steadyRate)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var sent sync.WaitGroup
 	var mu sync.Mutex
-	var puts []time.Duration
+	var puts []period
 	begin := time.Now()
 	for i := range calls {
 		due := begin.Add(time.Duration(i) * time.Second / steadyRate)
@@ -153,7 +163,7 @@ func (b *suite) steadyMinute(ctx context.Context, d *driver, all *objects, minut
 			}
 			if wrote {
 				mu.Lock()
-				puts = append(puts, time.Since(due))
+				puts = append(puts, period{due, time.Now()})
 				mu.Unlock()
 			}
 		})
