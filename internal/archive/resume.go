@@ -107,8 +107,12 @@ func (w *Writer) resume() error {
 	return nil
 }
 
-// rewrite writes the tail into a new file, with its times and settings.
+// rewrite writes the tail into a new file, with its times and settings. A tail before damage was durable, and is not
+// written: the new file could replace the damaged one, which has later records.
 func (w *Writer) rewrite(a *inspected) error {
+	if a.damaged {
+		return nil
+	}
 	var b []byte
 	for _, r := range a.tail {
 		var err error
@@ -132,6 +136,8 @@ type inspected struct {
 	tail   []record
 	header        // for a file that begins with tail
 	gap    uint64 // the first entry after the newest gap
+	// damaged means that more bytes follow tail than a write of several records has. So tail was not in the last write.
+	damaged bool
 }
 
 // inspect reads the end of the archive, and deletes files that are not complete.
@@ -166,6 +172,9 @@ func (w *Writer) inspect() (*inspected, error) {
 		if a.tail == nil {
 			a.tail, err = r.tail()
 			a.header = header{r.Settings, r.AfterGap && oldest(a.tail) == s.first, r.LateTo}
+			if a.damaged = err == nil && r.unread > batchBytes; a.damaged {
+				w.o.Logger.Warn("the end of a file of the archive is damaged or incomplete", zap.String("path", r.path), zap.Int64("unreadable-bytes", r.unread))
+			}
 		}
 		if err = errors.Join(err, r.close()); err != nil {
 			return nil, fmt.Errorf("%s: %w", s.name, err)

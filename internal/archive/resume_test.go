@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bytes"
 	"strings"
 	"syscall"
 	"testing"
@@ -84,4 +85,29 @@ func TestResume_ReadsNewFilesOnly(t *testing.T) {
 	})
 	require.NoError(t, NewWriter(o, h.log, 1).Write())
 	require.InDelta(t, 11, opened, 1)
+}
+
+// The beginning of the newest file is damaged. A start keeps the file, and continues behind its last intact record.
+func TestResume_KeepsADamagedFile(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, 1)
+	require.NoError(t, w.Write())
+	h.base(fs)
+	for range 30 {
+		w.Take(h.put(make([]byte, batchBytes/10)))
+	}
+	require.NoError(t, w.Write())
+	w.Close()
+	path := "archive/" + segmentName(1)
+	require.NoError(t, fs.Flip(path, batchBytes/2, 1))
+	before, err := fs.ReadFile(path)
+	require.NoError(t, err)
+
+	w = NewWriter(h.options(fs), h.log, uint64(len(h.log)))
+	require.NoError(t, w.Write())
+	w.Close()
+	after, err := fs.ReadFile(path)
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(before, after), "the damaged file has changed")
+	h.requireRevision(fs, h.machine.View().Keys.Revision)
 }
