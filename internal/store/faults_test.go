@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/segment"
@@ -219,5 +221,39 @@ func TestCursor_ClosesWhenTheEngineFailsMeanwhile(t *testing.T) {
 		require.NoError(t, err)
 	case <-time.After(10 * time.Second):
 		t.Fatal("the cursor still waits for the lock")
+	}
+}
+
+// heldSource is an engine with reads that do not end before release is closed.
+type heldSource struct {
+	pebble.Reader
+	entered, release chan struct{}
+}
+
+func (h heldSource) Get(key []byte) ([]byte, io.Closer, error) {
+	close(h.entered)
+	<-h.release
+	return h.Reader.Get(key)
+}
+
+// A read of one key may wait for the engine's lock, too.
+func TestGet_EndsWhenTheEngineFailsMeanwhile(t *testing.T) {
+	s, err := Open(Options{FS: disk.New(), Dir: testDir, DisableAutomaticCompactions: true})
+	require.NoError(t, err)
+	held := heldSource{s.source, make(chan struct{}), make(chan struct{})}
+	defer close(held.release)
+	s.source = held
+	read := make(chan error, 1)
+	go func() {
+		_, _, err := s.Meta(metaFormat)
+		read <- err
+	}()
+	<-held.entered
+	go s.fatal(syscall.EIO)
+	select {
+	case err := <-read:
+		require.ErrorIs(t, err, ErrDead)
+	case <-time.After(10 * time.Second):
+		t.Fatal("the read still waits for the engine")
 	}
 }

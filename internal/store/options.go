@@ -213,9 +213,7 @@ func (s *Store) compactionEnded(info pebble.CompactionInfo) {
 // fatal marks the store as dead and never returns. A goroutine of the engine calls it after a failed write. If
 // fatal returned, the engine would exit the process, or repeat a failed flush a hundred thousand times a second.
 func (s *Store) fatal(err error) {
-	if !s.stuck.Swap(true) {
-		close(s.failed)
-	}
+	s.failing.Do(func() { close(s.failed) })
 	s.die(err, true)
 	select {}
 }

@@ -21,8 +21,7 @@ type reader struct {
 	leave  func()
 	alive  func() error
 	damage func(error)   // marks the store as dead because a file is damaged
-	stuck  atomic.Bool   // the engine has failed to write, and may hold its locks for ever
-	failed chan struct{} // closed when stuck is set
+	failed chan struct{} // closed when the engine has failed to write, and may hold its locks for ever
 
 	records  *segment.Log
 	inEngine atomic.Bool // there may be records in the engine
@@ -101,19 +100,40 @@ func (r *reader) get(key, buf []byte) (value []byte, ok bool, err error) {
 	if err := r.enter(); err != nil {
 		return nil, false, err
 	}
-	defer r.leave()
-	v, closer, err := r.source.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
+	var found []byte
+	ended, err := r.unlessFailed(func() error {
+		defer r.leave()
+		v, closer, err := r.source.Get(key)
+		if err != nil {
+			return err
+		}
+		found = append([]byte{}, v...)
+		return closer.Close()
+	})
+	switch {
+	case !ended:
+		return nil, false, errStuck
+	case errors.Is(err, pebble.ErrNotFound):
 		return nil, false, nil
-	}
-	if err != nil {
+	case err != nil:
 		return nil, false, r.cause(err)
+	case buf == nil:
+		return found, true, nil
 	}
-	value = append(buf[:0], v...)
-	if value == nil {
-		value = []byte{}
+	return append(buf[:0], found...), true, nil
+}
+
+// unlessFailed runs the end of a read on a goroutine of its own. The last reader of replaced tables needs the engine's
+// lock, and an engine that fails to write keeps that lock for ever. In that case ended is false, and read may still run.
+func (r *reader) unlessFailed(read func() error) (ended bool, err error) {
+	result := make(chan error, 1)
+	go func() { result <- read() }()
+	select {
+	case err := <-result:
+		return true, err
+	case <-r.failed:
+		return false, nil
 	}
-	return value, true, closer.Close()
 }
 
 // cause returns the reason for a failed read. If the store is dead, it returns the store's fatal error, which names any damaged file.
@@ -196,12 +216,8 @@ func (c *Cursor) Close() error {
 	open := *c
 	c.iter, c.old = nil, nil
 	err := open.iter.Error()
-	// An iterator may need the engine's lock to close. An engine that fails to write keeps that lock for ever.
-	released := make(chan error, 1)
-	go func() { released <- open.release() }()
-	select {
-	case err = <-released:
-	case <-c.reader.failed:
+	if ended, closeErr := c.reader.unlessFailed(open.release); ended {
+		err = closeErr
 	}
 	if err != nil && c.err == nil {
 		c.err = fmt.Errorf("store: scan: %w", c.reader.cause(err))

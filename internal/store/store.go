@@ -43,6 +43,7 @@ type Store struct {
 		signal chan struct{} // closed once err is set
 		err    error
 	}
+	failing sync.Once   // closes reader.failed
 	torn    string      // the manifest, if its end was damaged at Open
 	damaged atomic.Bool // the store died from reading a damaged file, so the engine can still be closed
 }
