@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -95,8 +96,20 @@ func (c *collector) adapt(h heapUse, share float64) {
 	}
 	if c.calm++; c.calm == collectorCalm && c.raised {
 		c.raised = false
-		debug.FreeOSMemory()
+		withSpareProcessor(debug.FreeOSMemory)
 	}
+}
+
+// withSpareProcessor calls work while GOMAXPROCS is higher by one. Go's scheduler cannot interrupt the release of
+// memory, which takes 0.15 s with a million keys. With one processor, the member would pause for that long.
+func withSpareProcessor(work func()) {
+	before := runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1)
+	work()
+	if os.Getenv("GOMAXPROCS") != "" {
+		runtime.GOMAXPROCS(before)
+		return
+	}
+	runtime.SetDefaultGOMAXPROCS() // the default follows the CPU limit of the container
 }
 
 // room reports whether the heap has at most half of the garbage that percent allows. With more, a lower GOGC could
