@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -116,7 +117,8 @@ func TestSlowDisk_DelaysNoOtherCalls(t *testing.T) {
 	require.NoError(t, <-cold)
 }
 
-// A compaction hashes all records. While it waits for the disk, writes go on.
+// A compaction hashes all records. While it waits for the disk, writes go on. A comparison of members waits for that
+// hash, and does not read the records again.
 func TestSlowDisk_CompactionDelaysNoWrites(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t)
@@ -150,6 +152,23 @@ func TestSlowDisk_CompactionDelaysNoWrites(t *testing.T) {
 		require.NoError(t, put(t, conn, fmt.Sprint("new", i), 10))
 	}
 	require.Empty(t, compacted)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	compared := make(chan error, 1)
+	go func() {
+		_, _, err := m.service.HashKV(ctx, n)
+		compared <- err
+	}()
+	select {
+	case err := <-compared:
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+	case <-time.After(10 * time.Second):
+		t.Fatal("the comparison waits for the disk")
+	}
 	open()
+	h, _, err := m.service.HashKV(t.Context(), n)
+	require.NoError(t, err)
+	require.EqualValues(t, -1, h.Compacted, "the hash is from before the compaction")
 	require.NoError(t, <-compacted)
 }

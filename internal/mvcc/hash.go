@@ -34,7 +34,7 @@ func (v *View) Hash(revision int64) (Hash, error) {
 	return v.HashWhile(revision, func() error { return nil })
 }
 
-// HashWhile is like Hash. It calls wanted before each step, about once a millisecond. If wanted returns an
+// HashWhile is like Hash. It calls wanted before each step, every few milliseconds. If wanted returns an
 // error, HashWhile stops and returns it.
 func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 	if revision > 0 {
@@ -75,6 +75,13 @@ func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 			return h.result(), err
 		}
 	}
+}
+
+// HashPending reports whether the hash of a compaction at revision is still being computed. Until then, Hash reads
+// all records a second time for that revision.
+func (v *View) HashPending(revision int64) bool {
+	_, under := v.keyspace.hashes.find(revision)
+	return under != nil
 }
 
 // hashing is an unfinished hash. The versions of its view must not be swept until it is done, so

@@ -2,6 +2,8 @@ package service
 
 import (
 	"context"
+	"runtime"
+	"time"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -80,11 +82,22 @@ func (s *Service) answerHash(c *rpc.Call, revision int64) {
 	}
 }
 
-// HashKV returns the hash of the keys up to a revision (0 for the current one), and the current
-// revision. It reads all keys. Errors: errs.Compacted, errs.FutureRev, errs.Stopped, or that of ctx.
+// pendingHashPause is the time between two checks whether the hash of a compaction is complete.
+const pendingHashPause = 20 * time.Millisecond
+
+// HashKV returns the hash of the keys up to a revision (0 for the current one), and the current revision. It is for
+// the comparison of members. If the revision is that of a compaction with a hash, HashKV waits for that hash.
+// Otherwise it reads all keys. Errors: errs.Compacted, errs.FutureRev, errs.Stopped, or that of ctx.
 func (s *Service) HashKV(ctx context.Context, revision int64) (h mvcc.Hash, current int64, err error) {
+	wanted := s.stillWanted(ctx)
+	for s.c.Machine.View().Keys.HashPending(revision) {
+		if err := wanted(); err != nil {
+			return h, 0, err
+		}
+		time.Sleep(pendingHashPause)
+	}
 	err = s.inView(func(view *machine.View) (err error) {
-		h, err = view.Keys.HashWhile(revision, s.stillWanted(ctx))
+		h, err = view.Keys.HashWhile(revision, wanted)
 		current = view.Keys.Revision
 		return err
 	})
@@ -92,9 +105,10 @@ func (s *Service) HashKV(ctx context.Context, revision int64) (h mvcc.Hash, curr
 }
 
 // stillWanted returns a function that returns an error when ctx has ended or the member is about to
-// stop. A hash of many keys takes seconds.
+// stop. A hash of many keys takes seconds, so the function also lets waiting goroutines run.
 func (s *Service) stillWanted(ctx context.Context) func() error {
 	return func() error {
+		runtime.Gosched()
 		select {
 		case <-s.drain:
 			return errs.Stopped
