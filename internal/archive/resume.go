@@ -136,7 +136,8 @@ type inspected struct {
 	tail   []record
 	header        // for a file that begins with tail
 	gap    uint64 // the first entry after the newest gap
-	// damaged means that more bytes follow tail than a write of several records has. So tail was not in the last write.
+	// damaged means that more bytes follow tail, in its file or a later one, than a write of several records has. So tail
+	// was not in the last write.
 	damaged bool
 }
 
@@ -172,7 +173,8 @@ func (w *Writer) inspect() (*inspected, error) {
 		if a.tail == nil {
 			a.tail, err = r.tail()
 			a.header = header{r.Settings, r.AfterGap && oldest(a.tail) == s.first, r.LateTo}
-			if a.damaged = err == nil && r.unread > batchBytes; a.damaged {
+			if err == nil && r.unread > batchBytes {
+				a.damaged = true
 				w.o.Logger.Warn("the end of a file of the archive is damaged or incomplete", zap.String("path", r.path), zap.Int64("unreadable-bytes", r.unread))
 			}
 		}

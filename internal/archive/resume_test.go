@@ -87,27 +87,38 @@ func TestResume_ReadsNewFilesOnly(t *testing.T) {
 	require.InDelta(t, 11, opened, 1)
 }
 
-// The beginning of the newest file is damaged. A start keeps the file, and continues behind its last intact record.
+// The beginning of the newest file is damaged. A start keeps the file, and continues behind the last intact record.
 func TestResume_KeepsADamagedFile(t *testing.T) {
-	h, fs := newHistory(t), disk.New()
-	w := NewWriter(h.options(fs), h.log, 1)
-	require.NoError(t, w.Write())
-	h.base(fs)
-	for range 30 {
-		w.Take(h.put(make([]byte, batchBytes/10)))
-	}
-	require.NoError(t, w.Write())
-	w.Close()
-	path := "archive/" + segmentName(1)
-	require.NoError(t, fs.Flip(path, batchBytes/2, 1))
-	before, err := fs.ReadFile(path)
-	require.NoError(t, err)
+	for name, offset := range map[string]int64{"in the first record": 200, "after some records": batchBytes / 2} {
+		t.Run(name, func(t *testing.T) {
+			h, fs := newHistory(t), disk.New()
+			write := func(w *Writer) {
+				for range 30 {
+					w.Take(h.put(make([]byte, batchBytes/10)))
+				}
+				require.NoError(t, w.Write())
+				w.Close()
+			}
+			w := NewWriter(h.options(fs), h.log, 1)
+			require.NoError(t, w.Write())
+			h.base(fs)
+			write(w)
+			write(NewWriter(h.options(fs), h.log, uint64(len(h.log)))) // its file begins with the tail of the first one
+			_, segments, err := list(fs, "archive")
+			require.NoError(t, err)
+			require.Len(t, segments, 2)
+			path := "archive/" + segments[1].name
+			require.NoError(t, fs.Flip(path, offset, 1))
+			before, err := fs.ReadFile(path)
+			require.NoError(t, err)
 
-	w = NewWriter(h.options(fs), h.log, uint64(len(h.log)))
-	require.NoError(t, w.Write())
-	w.Close()
-	after, err := fs.ReadFile(path)
-	require.NoError(t, err)
-	require.True(t, bytes.Equal(before, after), "the damaged file has changed")
-	h.requireRevision(fs, h.machine.View().Keys.Revision)
+			w = NewWriter(h.options(fs), h.log, uint64(len(h.log)))
+			require.NoError(t, w.Write())
+			w.Close()
+			after, err := fs.ReadFile(path)
+			require.NoError(t, err)
+			require.True(t, bytes.Equal(before, after), "the damaged file has changed")
+			h.requireRevision(fs, h.machine.View().Keys.Revision)
+		})
+	}
 }
