@@ -67,15 +67,15 @@ func (p *diskProbe) end(err error) {
 	p.mu.began, p.mu.err = time.Time{}, err
 }
 
-// take returns the syncs since the last call, or the error that has ended the probe. A running sync is divided between
-// this call and the next.
+// take returns the syncs since the last call, or the error that has ended the probe. A running sync is returned as far as it
+// has come, and again by the next call.
 func (p *diskProbe) take() (periods, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	syncs := p.mu.syncs
 	p.mu.syncs = nil
-	if now := time.Now(); !p.mu.began.IsZero() {
-		syncs, p.mu.began = append(syncs, period{p.mu.began, now}), now
+	if !p.mu.began.IsZero() {
+		syncs = append(syncs, period{p.mu.began, time.Now()})
 	}
 	return syncs, p.mu.err
 }

@@ -28,6 +28,9 @@ const (
 	steadyPage = 200
 	steadyLife = 10 * steadyRate
 
+	// slowSync is the duration above which a sync of the probe shows a delay of the disk.
+	slowSync = 10 * time.Millisecond
+
 	fsyncMetric = "etcd_disk_wal_fsync_duration_seconds"
 )
 
@@ -71,8 +74,8 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		{ID: "steady-longest-sync", Name: "steady load: the longest sync of the log", Unit: "ms"},
 		{ID: "steady-probe", Name: "steady load: the longest sync of another file", Unit: "ms"},
 		{ID: "steady-beyond", Name: "steady load: p99.9 beyond that sync, worst minute", Unit: "ms", Worst: true},
-		// A put may wait for several slow syncs, so each put is also measured without the time in which the probe waited.
-		{ID: "steady-outside", Name: "steady load: p99.9 outside those syncs, worst minute", Unit: "ms", Worst: true},
+		// A put may wait for several slow syncs, so each put is also measured without the time of the probe's slow syncs.
+		{ID: "steady-outside", Name: "steady load: p99.9 outside its slow syncs, worst minute", Unit: "ms", Worst: true},
 	}
 	before, err := s.syncs(ctx)
 	if err != nil {
@@ -103,18 +106,19 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		if err != nil {
 			return results{}, err
 		}
+		longest := disk.longest()
+		slow := slices.DeleteFunc(disk, func(p period) bool { return p.length() <= slowSync })
 		var took, outside []time.Duration
 		for _, p := range puts {
-			took, outside = append(took, p.length()), append(outside, disk.outside(p))
+			took, outside = append(took, p.length()), append(outside, slow.outside(p))
 		}
 		allPuts, allOutside = append(allPuts, took...), append(allOutside, outside...)
-		longest := disk.longest()
 		put, other := tailMillis(took), longest.length().Seconds()*1e3
 		v := append(use, put, quantile(before, now, 0.999)*1e3, quantile(before, now, 1)*1e3, other, max(put-other, 0), tailMillis(outside))
 		for i := range figures {
 			figures[i].Values, figures[i].Server = append(figures[i].Values, v[i]), s.Name
 		}
-		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms, of another file %.0f ms (second %.0f), p99.9 outside its syncs %.1f ms\n",
+		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms, of another file %.0f ms (second %.0f), p99.9 outside its slow syncs %.1f ms\n",
 			minute+1, v[0], v[1], v[2], v[3], v[4], v[5], v[6], longest.begin.Sub(began).Seconds(), v[8])
 		before = now
 		head, err := get(ctx, d.conns[0], &etcdserverpb.RangeRequest{Key: []byte{0}})
@@ -130,7 +134,7 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 	}
 	return results{Figures: append(figures,
 		figure{ID: "steady-all-puts", Name: "steady load: p99.9 of the whole run", Unit: "ms", Server: s.Name, Values: []float64{tailMillis(allPuts)}},
-		figure{ID: "steady-all-outside", Name: "steady load: the same outside the syncs of another file", Unit: "ms", Server: s.Name, Values: []float64{tailMillis(allOutside)}},
+		figure{ID: "steady-all-outside", Name: "steady load: the same outside the slow syncs of another file", Unit: "ms", Server: s.Name, Values: []float64{tailMillis(allOutside)}},
 	)}, nil
 }
 
