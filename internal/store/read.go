@@ -112,7 +112,7 @@ func (r *reader) get(key, buf []byte) (value []byte, ok bool, err error) {
 	})
 	switch {
 	case !ended:
-		return nil, false, errStuck
+		return nil, false, r.cause(ErrDead)
 	case errors.Is(err, pebble.ErrNotFound):
 		return nil, false, nil
 	case err != nil:
@@ -123,7 +123,7 @@ func (r *reader) get(key, buf []byte) (value []byte, ok bool, err error) {
 	return append(buf[:0], found...), true, nil
 }
 
-// unlessFailed runs the end of a read on a goroutine of its own. The last reader of replaced tables needs the engine's
+// unlessFailed runs read on a goroutine of its own, and waits. The last reader of replaced tables needs the engine's
 // lock, and an engine that fails to write keeps that lock for ever. In that case ended is false, and read may still run.
 func (r *reader) unlessFailed(read func() error) (ended bool, err error) {
 	result := make(chan error, 1)
