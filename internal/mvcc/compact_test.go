@@ -125,7 +125,9 @@ func TestSweep_WaitsForADetachedHash(t *testing.T) {
 	u, want := withGarbage(t, s)
 	b := s.NewBatch()
 	defer b.Discard()
+	require.False(t, u.Now().HashRunning(want.Revision), "a reader may delay the hash until it is handed out")
 	step := u.DetachHash()
+	require.True(t, u.Now().HashRunning(want.Revision))
 	require.Nil(t, u.DetachHash(), "a hash is handed out once")
 	for hashing := true; hashing; hashing = step() {
 		require.True(t, u.AwaitsHash())
@@ -141,6 +143,7 @@ func TestSweep_WaitsForADetachedHash(t *testing.T) {
 	}
 	require.NoError(t, b.Commit())
 	require.EqualValues(t, 3*hashRecords-1, u.Swept().Records)
+	require.False(t, u.Now().HashRunning(want.Revision))
 	got, err := commit(t, s, u).Hash(want.Revision)
 	require.NoError(t, err)
 	require.Equal(t, want, got)

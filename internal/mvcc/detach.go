@@ -24,6 +24,7 @@ func (u *Update) DetachHash() (step func() (more bool)) {
 	}
 	h, outcome := front.hashing, &detachedHash{}
 	front.detached = outcome
+	u.keyspace.hashes.running.Store(front.revision)
 	return func() bool {
 		done, err := h.step(hashRecords)
 		if !done && err == nil {

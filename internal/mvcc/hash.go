@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
@@ -77,11 +78,10 @@ func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 	}
 }
 
-// HashPending reports whether the hash of a compaction at revision is still being computed. Until then, Hash reads
-// all records a second time for that revision.
-func (v *View) HashPending(revision int64) bool {
-	_, under := v.keyspace.hashes.find(revision)
-	return under != nil
+// HashRunning reports whether the hash of a compaction at revision was handed out by DetachHash, and is not complete.
+// Until it is, Hash reads all records a second time for that revision.
+func (v *View) HashRunning(revision int64) bool {
+	return revision > 0 && v.keyspace.hashes.running.Load() == revision
 }
 
 // hashing is an unfinished hash. The versions of its view must not be swept until it is done, so
@@ -185,6 +185,8 @@ const keptHashes = 10
 
 // hashes has the hashes of the last compactions. Any goroutine may read them.
 type hashes struct {
+	running atomic.Int64 // the revision of the compaction with a detached hash; 0 for none
+
 	mu struct {
 		sync.Mutex
 		kept []Hash // oldest first
@@ -219,6 +221,7 @@ func (h *hashes) expect(revision int64, v *View) {
 func (h *hashes) keep(one Hash) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.running.Store(0)
 	delete(h.mu.coming, one.Revision)
 	h.mu.kept = append(h.mu.kept, one)
 	if n := len(h.mu.kept) - keptHashes; n > 0 {

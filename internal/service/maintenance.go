@@ -82,19 +82,19 @@ func (s *Service) answerHash(c *rpc.Call, revision int64) {
 	}
 }
 
-// pendingHashPause is the time between two checks whether the hash of a compaction is complete.
-const pendingHashPause = 20 * time.Millisecond
+// runningHashPause is the time between two checks whether the hash of a compaction is complete.
+const runningHashPause = 20 * time.Millisecond
 
 // HashKV returns the hash of the keys up to a revision (0 for the current one), and the current revision. It is for
-// the comparison of members. If the revision is that of a compaction with a hash, HashKV waits for that hash.
+// the comparison of members. If a compaction at that revision is computing its hash, HashKV waits for it.
 // Otherwise it reads all keys. Errors: errs.Compacted, errs.FutureRev, errs.Stopped, or that of ctx.
 func (s *Service) HashKV(ctx context.Context, revision int64) (h mvcc.Hash, current int64, err error) {
 	wanted := s.stillWanted(ctx)
-	for s.c.Machine.View().Keys.HashPending(revision) {
+	for s.c.Machine.View().Keys.HashRunning(revision) {
 		if err := wanted(); err != nil {
 			return h, 0, err
 		}
-		time.Sleep(pendingHashPause)
+		time.Sleep(runningHashPause)
 	}
 	err = s.inView(func(view *machine.View) (err error) {
 		h, err = view.Keys.HashWhile(revision, wanted)
