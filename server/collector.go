@@ -3,10 +3,11 @@ package server
 import (
 	"context"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"etcd.alt/internal/processors"
 )
 
 // Limits for the growth of the heap between two garbage collections. By default Go lets the heap double, so a member
@@ -96,20 +97,8 @@ func (c *collector) adapt(h heapUse, share float64) {
 	}
 	if c.calm++; c.calm == collectorCalm && c.raised {
 		c.raised = false
-		withSpareProcessor(debug.FreeOSMemory)
+		processors.ReleaseMemory()
 	}
-}
-
-// withSpareProcessor calls work while GOMAXPROCS is higher by one. Go's scheduler cannot interrupt the release of
-// memory, which takes 0.15 s with a million keys. With one processor, the member would pause for that long.
-func withSpareProcessor(work func()) {
-	before := runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1)
-	work()
-	if os.Getenv("GOMAXPROCS") != "" {
-		runtime.GOMAXPROCS(before)
-		return
-	}
-	runtime.SetDefaultGOMAXPROCS() // the default follows the CPU limit of the container
 }
 
 // room reports whether the heap has at most half of the garbage that percent allows. With more, a lower GOGC could

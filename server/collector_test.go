@@ -1,7 +1,6 @@
 package server
 
 import (
-	"runtime"
 	"runtime/debug"
 	"testing"
 
@@ -43,16 +42,4 @@ func TestCollector_LowersGOGCAfterACollection(t *testing.T) {
 	c.set(loadingPercent)
 	c.adapt(heapUse{live: 1 << 30, used: 4 << 30}, 0)
 	require.Equal(t, leastPercent, c.percent, "after the index is read, nothing waits")
-}
-
-func TestWithSpareProcessor(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
-	runtime.SetDefaultGOMAXPROCS()
-	standard := runtime.GOMAXPROCS(0)
-	for variable, want := range map[string]int{"": standard, "77": 77} {
-		t.Setenv("GOMAXPROCS", variable)
-		runtime.GOMAXPROCS(77)
-		withSpareProcessor(func() { require.Equal(t, 78, runtime.GOMAXPROCS(0)) })
-		require.Equal(t, want, runtime.GOMAXPROCS(0), "GOMAXPROCS=%s", variable)
-	}
 }

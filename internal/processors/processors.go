@@ -1,61 +1,82 @@
-package password
+// Package processors lends processors to Go's scheduler, for work that would occupy one for long. Without them, other
+// goroutines would wait, and the runtime would poll the network less often. With them, the operating system shares the
+// CPUs among the threads.
+//
+// Each change of GOMAXPROCS briefly stops all goroutines, and waits for a running garbage collection to end.
+package processors
 
 import (
 	"runtime"
+	"runtime/debug"
 	"sync"
-	"time"
 )
 
-// idle is the interval at which lendProcessors checks for activity. It removes the extra processors
-// after a whole interval without hashing. The interval is long because each change of GOMAXPROCS
-// briefly stops all goroutines, and waits for a running garbage collection to end.
-const idle = 10 * time.Second
-
-// processors counts the hashes that may be computed at once in this process, and gives the Go
-// scheduler an extra processor for each. Without the extra processors, a hash would occupy one that
-// other goroutines need for milliseconds, and the runtime would poll the network less often. With
-// them, the operating system shares the CPUs among the threads. The count belongs to the process
-// because GOMAXPROCS does.
-var processors struct {
+// count belongs to the process because GOMAXPROCS does. ReleaseMemory holds the lock until it ends, because the runtime
+// cannot interrupt the release. A call that stops all goroutines meanwhile would keep them stopped for that long.
+var count struct {
 	sync.Mutex
 	own   int // GOMAXPROCS without the extra processors
 	extra int
 }
 
-// ownProcessors returns GOMAXPROCS without the extra processors.
-func ownProcessors() int {
-	p := &processors
-	p.Lock()
-	defer p.Unlock()
-	if p.extra > 0 {
-		return p.own
+// Own returns GOMAXPROCS without the extra processors.
+func Own() int {
+	count.Lock()
+	defer count.Unlock()
+	if count.extra > 0 {
+		return count.own
 	}
 	return runtime.GOMAXPROCS(0)
 }
 
-// addProcessors raises GOMAXPROCS by n. removeProcessors must follow.
-func addProcessors(n int) {
-	p := &processors
-	p.Lock()
-	defer p.Unlock()
-	if p.extra == 0 {
-		p.own = runtime.GOMAXPROCS(0)
-	}
-	p.extra += n
-	runtime.GOMAXPROCS(p.own + p.extra)
+// Add raises GOMAXPROCS by n. Remove must follow.
+func Add(n int) {
+	count.Lock()
+	defer count.Unlock()
+	addLocked(n)
 }
 
-// removeProcessors undoes addProcessors.
-func removeProcessors(n int) {
-	p := &processors
-	p.Lock()
-	defer p.Unlock()
-	if p.extra -= n; p.extra > 0 {
-		runtime.GOMAXPROCS(p.own + p.extra)
+// Remove undoes Add.
+func Remove(n int) {
+	count.Lock()
+	defer count.Unlock()
+	removeLocked(n)
+}
+
+// ReleaseMemory collects the garbage and returns free memory to the system, on an extra processor. The release takes
+// 0.15 s with a million keys. All other functions of this package wait for it.
+func ReleaseMemory() { onExtra(debug.FreeOSMemory) }
+
+// ReadMemStats is runtime.ReadMemStats, which stops all goroutines. It first waits for a running ReleaseMemory.
+func ReadMemStats(stats *runtime.MemStats) {
+	count.Lock()
+	defer count.Unlock()
+	runtime.ReadMemStats(stats)
+}
+
+func onExtra(work func()) {
+	count.Lock()
+	defer count.Unlock()
+	addLocked(1)
+	defer removeLocked(1)
+	work()
+}
+
+func addLocked(n int) {
+	if count.extra == 0 {
+		count.own = runtime.GOMAXPROCS(0)
+	}
+	count.extra += n
+	runtime.GOMAXPROCS(count.own + count.extra)
+}
+
+func removeLocked(n int) {
+	if count.extra -= n; count.extra > 0 {
+		runtime.GOMAXPROCS(count.own + count.extra)
 		return
 	}
 	// The default follows the limits of the process's control group. A fixed value does not.
-	if runtime.SetDefaultGOMAXPROCS(); runtime.GOMAXPROCS(0) != p.own {
-		runtime.GOMAXPROCS(p.own)
+	if runtime.SetDefaultGOMAXPROCS(); runtime.GOMAXPROCS(0) != count.own {
+		runtime.GOMAXPROCS(count.own)
 	}
 }

@@ -7,13 +7,15 @@ import (
 	"os"
 	"runtime"
 	"strings"
+
+	"etcd.alt/internal/processors"
 )
 
 // serveVariables serves /debug/vars: variables as JSON, in the format of the package expvar.
 // That package is not used because it is global to the process.
 func serveVariables(w http.ResponseWriter, more map[string]any) {
 	var memory runtime.MemStats
-	runtime.ReadMemStats(&memory)
+	processors.ReadMemStats(&memory)
 	all := map[string]any{"cmdline": withoutSecrets(os.Args), "memstats": &memory}
 	for name, value := range more {
 		all[name] = value

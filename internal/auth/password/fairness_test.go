@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/internal/processors"
 )
 
 // A hash is abandoned soon after its call was cancelled, and by Close.
@@ -63,7 +65,7 @@ func TestKeeper_LendsProcessors(t *testing.T) {
 			require.NoError(t, <-two.login(background, "u", "a", "right"))
 			require.Equal(t, before+5, runtime.GOMAXPROCS(0))
 		}
-		require.Equal(t, before, ownProcessors())
+		require.Equal(t, before, processors.Own())
 		require.NoError(t, <-logsIn)
 		time.Sleep(2*idle + time.Second)
 		require.Equal(t, before, runtime.GOMAXPROCS(0))
@@ -109,7 +111,7 @@ func TestKeeper_TakesManyLoginsAtOnce(t *testing.T) {
 		for _, done := range all {
 			require.NoError(t, <-done)
 		}
-		require.Equal(t, max(1, ownProcessors()/share), s.mu.most)
+		require.Equal(t, max(1, processors.Own()/share), s.mu.most)
 		require.LessOrEqual(t, time.Since(began), 5000*50*time.Millisecond/time.Duration(s.mu.most))
 	})
 }

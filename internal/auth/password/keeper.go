@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"etcd.alt/internal/processors"
 )
 
 var (
@@ -40,7 +42,7 @@ func (o Options) withDefaults() Options {
 		o.Cost = DefaultCost
 	}
 	if o.Parallel == 0 {
-		o.Parallel = max(1, ownProcessors()/share)
+		o.Parallel = max(1, processors.Own()/share)
 	}
 	if o.Queue == 0 {
 		o.Queue = 8192
@@ -256,12 +258,16 @@ func (k *Keeper) admit() {
 	}
 }
 
-// lendProcessors adds the extra processors to the Go scheduler. It removes them after a whole
+// idle is the interval at which lendProcessors checks for activity. It is long because each change of the processors
+// briefly stops all goroutines.
+const idle = 10 * time.Second
+
+// lendProcessors adds a processor for each parallel hash to the Go scheduler. It removes them after a whole
 // interval (see idle) without hashing, or at Close. Hashes do not wait for the processors to be
 // added.
 func (k *Keeper) lendProcessors() {
-	addProcessors(k.options.Parallel)
-	defer removeProcessors(k.options.Parallel)
+	processors.Add(k.options.Parallel)
+	defer processors.Remove(k.options.Parallel)
 	for {
 		select {
 		case <-time.After(idle):
