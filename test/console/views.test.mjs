@@ -220,12 +220,23 @@ describe('console', { concurrency: 3 }, () => {
     for (const v of versions) revisions.push((await member.put('past', v)).header.revision);
     await member.call('kv/deleterange', { key: base64('past') });
     await member.fill(Array.from({ length: 300 }, (_, i) => `noise/${i}`));
-    for (let i = 0; i < 30; i++) await member.put('past', `line\nnumber ${i}`);
+    let newest;
+    for (let i = 0; i < 30; i++) newest = Number((await member.put('past', `line\nnumber ${i}`)).header.revision);
     await member.call('kv/compaction', { revision: revisions[1] });
     await open(member, 'keys?key=past', async (page) => {
+      // The newest version is opened before the one before it has arrived.
+      let release;
+      const held = new Promise((resolve) => { release = resolve; });
+      await page.route('**/v3/kv/range', async (route) => {
+        const revision = Number(route.request().postDataJSON().revision ?? 0);
+        if (revision > 0 && revision < newest) await held;
+        await route.continue();
+      });
       await button(page, 'History').click();
       const rows = page.locator('.history summary');
       await rows.first().click();
+      await page.locator('.history pre', { hasText: 'number 29' }).waitFor();
+      release();
       await page.locator('.diff .added', { hasText: 'number 29' }).waitFor();
       await page.locator('.diff .removed', { hasText: 'number 28' }).waitFor();
       await button(page, 'Show older versions').waitFor();

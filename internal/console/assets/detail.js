@@ -300,13 +300,17 @@ export class Detail {
     const append = ({ kv, deleted }) => {
       const title = deleted ? ['Deleted'] : [kv.version === 1 ? 'Created' : 'Changed', h('span', { class: 'quiet' }, ` ${size(kv.value.length)}`)];
       const content = h('div');
-      const item = { kv, before: undefined };
-      const details = h('details', { ontoggle: () => {
+      const draw = () => {
         if (!details.open) return;
         const before = item.before?.kv;
         content.replaceChildren(...[kv ? (before && kv.version > 1 ? difference(...comparables(before.value, kv.value)) : valueView(kv.value, bestForm(kv.value))) : h('p', { class: 'quiet' }, 'The key was deleted in this revision.')].flat().filter(Boolean));
-      } }, h('summary', {}, h('span', { class: 'revision' }, `Revision ${kv?.modified ?? deleted}`), ' ', title), content);
-      if (newer) newer.before = item;
+      };
+      const item = { kv, before: undefined, draw };
+      const details = h('details', { ontoggle: draw }, h('summary', {}, h('span', { class: 'revision' }, `Revision ${kv?.modified ?? deleted}`), ' ', title), content);
+      if (newer) {
+        newer.before = item;
+        newer.draw(); // it may be open already
+      }
       newer = item;
       list.append(h('li', {}, details));
     };
