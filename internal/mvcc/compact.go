@@ -49,26 +49,38 @@ func recordBytes(key string, v *version) int64 {
 // their revisions.
 func (g *garbage) push(key string, v, old *version) {
 	if old != nil {
-		n := int64(0)
-		if old.live() { // a tombstone's record is counted in g.tombstones
-			n = recordBytes(key, old)
-		}
-		if last := g.replaced.last(); last != nil {
-			n += last.total
-		} else {
-			n += g.replacedTotal
-		}
-		g.replaced.push(replaced{v, n})
+		g.pushReplaced(v, replacedBytes(key, old))
 	}
 	if !v.live() {
-		n := recordBytes(key, v)
-		if last := g.tombstones.last(); last != nil {
-			n += last.total
-		} else {
-			n += g.tombstoneTotal
-		}
-		g.tombstones.push(tombstone{strings.Clone(key), v, n})
+		g.pushTombstone(key, v)
 	}
+}
+
+// replacedBytes returns the bytes that old adds to the total of the queue replaced. The record of a tombstone is counted in the
+// other queue.
+func replacedBytes(key string, old *version) int64 {
+	if !old.live() {
+		return 0
+	}
+	return recordBytes(key, old)
+}
+
+// pushReplaced records that v has replaced a version with these replacedBytes.
+func (g *garbage) pushReplaced(v *version, bytes int64) {
+	total := g.replacedTotal
+	if last := g.replaced.last(); last != nil {
+		total = last.total
+	}
+	g.replaced.push(replaced{v, total + bytes})
+}
+
+// pushTombstone records a tombstone. It copies the key.
+func (g *garbage) pushTombstone(key string, v *version) {
+	total := g.tombstoneTotal
+	if last := g.tombstones.last(); last != nil {
+		total = last.total
+	}
+	g.tombstones.push(tombstone{strings.Clone(key), v, total + recordBytes(key, v)})
 }
 
 // compact returns the bytes of the records that become due at revision.

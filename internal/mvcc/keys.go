@@ -32,7 +32,9 @@ func (k *keys) begin(i int) uint32 {
 }
 
 // at returns the i-th key. It aliases the memory of the node.
-func (k *keys) at(i int) string { return view(k.bytes[k.begin(i):k.ends[i]]) }
+func (k *keys) at(i int) string { return view(k.bytesAt(i)) }
+
+func (k *keys) bytesAt(i int) []byte { return k.bytes[k.begin(i):k.ends[i]] }
 
 // find returns the index of the first key that is not below key. The keys must be sorted.
 func (k *keys) find(key string) int {

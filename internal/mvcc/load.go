@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"fmt"
-	"iter"
 	"runtime"
 	"slices"
 	"sync"
@@ -11,58 +10,38 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// loaded is a version on its way from the store into the index.
-type loaded struct {
-	key     string
-	version *version
-}
-
-// pages has versions in the order of their revisions. A single list would be copied as it grows. No page is empty.
-type pages [][]loaded
-
-// pageVersions is the number of versions for which memory is allocated at a time.
-const pageVersions = 1 << 14
-
-func (p pages) len() (n int) {
-	for _, page := range p {
-		n += len(page)
-	}
-	return n
-}
-
-func (p pages) all() iter.Seq[loaded] {
-	return func(yield func(loaded) bool) {
-		for _, page := range p {
-			for _, l := range page {
-				if !yield(l) {
-					return
-				}
-			}
-		}
-	}
-}
-
 func compareRevisions(a, b *version) int { return a.revision().Compare(b.revision()) }
 
-// readIndex makes the index from the entries of the records. They are read in the order of their
-// revisions. Then one goroutine for each range of keys sorts its versions, chains those of a key,
-// and makes the leaves of the tree.
+// readIndex makes the index from the entries of the records. They are read in the order of their revisions, into pages that
+// are each sorted by key. Then one goroutine for each range of keys merges its share of all pages, chains the versions of a
+// key, and makes the leaves of the tree. Each step works on a few megabytes at a time, which fit the caches of a processor.
 func (u *Update) readIndex() error {
 	versions, readers, err := u.readVersions()
 	if err != nil {
 		return err
 	}
-	ranges := splitKeys(versions, readers)
-	beside(len(ranges), func(i int) { ranges[i].load(versions, len(ranges), u.keyspace.writer) })
+	bounds := versions.bounds()
+	ranges, parts := make([]keyRange, readers), len(bounds)+1
+	beside(readers, func(i int) {
+		ranges[i].leaves.w = u.keyspace.writer
+		ranges[i].load(versions, bounds, i*parts/readers, (i+1)*parts/readers)
+	})
 	b := builder{w: u.keyspace.writer}
+	var replacements []timeline[replacement]
+	var tombstones []timeline[found]
 	for i := range ranges {
-		b.level = append(b.level, ranges[i].leaves.level...)
-		u.moves = append(u.moves, ranges[i].moves...)
-		u.inUse += ranges[i].inUse
+		r := &ranges[i]
+		b.level = append(b.level, r.leaves.level...)
+		u.moves = append(u.moves, r.moves...)
+		u.inUse += r.inUse
+		replacements, tombstones = append(replacements, r.replacements), append(tombstones, r.tombstones)
 	}
 	b.finish()
-	for l := range versions.all() {
-		u.garbage.push(l.key, l.version, l.version.older.Load())
+	for r := range inOrder(replacements) {
+		u.garbage.pushReplaced(r.version, r.bytes)
+	}
+	for t := range inOrder(tombstones) {
+		u.garbage.pushTombstone(t.key, t.version)
 	}
 	return nil
 }
@@ -109,7 +88,7 @@ func (u *Update) readVersions() (pages, int, error) {
 			errs[i] = r.read(store.Revision{Main: (base + piece) * loadPiece}, to)
 		}
 		_ = r.counter.Close() // files that were only read
-		parts[i] = r.pages
+		parts[i] = r.pager.pages
 	})
 	for _, err := range errs {
 		if err != nil {
@@ -118,20 +97,15 @@ func (u *Update) readVersions() (pages, int, error) {
 	}
 	u.keyspace.store.Counted()
 	versions := slices.Concat(parts...)
-	slices.SortFunc(versions, func(a, b []loaded) int { return compareRevisions(a[0].version, b[0].version) })
+	slices.SortFunc(versions, func(a, b page) int { return a.revision.Compare(b.revision) })
 	return versions, len(parts), nil
 }
-
-// keySlab is the size of an allocation for keys while the index is loaded.
-const keySlab = 64 << 10
 
 // indexReader collects the versions from their entries.
 type indexReader struct {
 	store   *store.Store
 	counter *store.Counter
-	pages   pages
-	page    []loaded // not in pages yet
-	keys    []byte
+	pager   pager
 }
 
 // read reads the entries with revisions in [from, to). Values are not touched.
@@ -144,43 +118,22 @@ func (r *indexReader) read(from, to store.Revision) error {
 		if err != nil {
 			return fmt.Errorf("mvcc: revision %d.%d: %w", rev.Main, rev.Sub, err)
 		}
-		key, v, err := decodeEntry(entry, rev, entries.Tombstone())
-		if err != nil {
-			return fmt.Errorf("mvcc: revision %d.%d: %w", rev.Main, rev.Sub, err)
-		}
-		size := int(v.size)
-		if entries.Tombstone() {
-			size = fieldSize(len(key))
+		key, size := entry, fieldSize(len(entry))
+		if !entries.Tombstone() {
+			var fields stored
+			if fields, key, err = parseEntry(entry); err != nil {
+				return fmt.Errorf("mvcc: revision %d.%d: %w", rev.Main, rev.Sub, err)
+			}
+			size = int(fields.size)
 		}
 		r.counter.Add(rev, size)
-		if len(r.page) == cap(r.page) {
-			r.endPage()
-			r.page = make([]loaded, 0, pageVersions)
-		}
-		r.page = append(r.page, loaded{r.keep(key), v})
+		r.pager.add(rev, entry[:len(entry)-len(key)], key)
 	}
-	r.endPage() // another reader may have the next revisions
+	r.pager.endPage() // another reader may have the next revisions
 	if err := entries.Close(); err != nil {
 		return fmt.Errorf("mvcc: read the index: %w", err)
 	}
 	return nil
-}
-
-// endPage adds the present page to pages. The next page uses the rest of its memory.
-func (r *indexReader) endPage() {
-	if n := len(r.page); n > 0 {
-		r.pages, r.page = append(r.pages, r.page[:n:n]), r.page[n:]
-	}
-}
-
-// keep copies key into memory that lasts until the tree is built.
-func (r *indexReader) keep(key []byte) string {
-	if len(r.keys)+len(key) > cap(r.keys) {
-		r.keys = make([]byte, 0, max(keySlab, len(key)))
-	}
-	begin := len(r.keys)
-	r.keys = append(r.keys, key...)
-	return view(r.keys[begin:])
 }
 
 // builder makes a tree from keys in order. Its nodes are full.
