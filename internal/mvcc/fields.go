@@ -1,13 +1,9 @@
 package mvcc
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
-
-	"etcd.alt/internal/store"
 )
 
 // Output sends a message in pieces.
@@ -81,7 +77,7 @@ func (l *Listing) writePiece(field protowire.Number, list []found, size int, out
 	return out.Send(b)
 }
 
-// take copies a record to f.kv, which is its place in the message.
+// take copies a record to f.kv, which is its place in a message or in a buffer.
 func (f *found) take(record []byte) error {
 	if len(record) != len(f.kv) {
 		return fmt.Errorf("mvcc: the record of revision %d.%d has %d bytes instead of %d", f.version.main, f.version.revision().Sub, len(record), len(f.kv))
@@ -97,12 +93,6 @@ func (k *Keyspace) readInPlace(list []*found, done <-chan struct{}, turn func())
 		return err
 	}
 	defer k.endTurn()
-	slices.SortFunc(list, func(a, b *found) int { return compareRevisions(a.version, b.version) })
-	revs := make([]store.Revision, len(list))
-	for i, f := range list {
-		revs[i] = f.version.revision()
-	}
-	var wrong error
-	err := k.store.ReadRecords(revs, func(i int, record []byte) { wrong = errors.Join(wrong, list[i].take(record)) })
-	return errors.Join(err, wrong)
+	sortByRevision(list)
+	return k.readCold(list)
 }

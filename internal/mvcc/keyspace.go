@@ -84,26 +84,26 @@ func (k *Keyspace) load(v *version) ([]byte, error) {
 const aloneBelow = 64
 
 // loadMany reads the records of a part of a list. It caches a record only if it is the only one,
-// because long lists are seldom read again soon.
-func (k *Keyspace) loadMany(list []found) error {
+// because long lists are seldom read again soon. The others are in buf, or in the larger buffer that it returns.
+func (k *Keyspace) loadMany(list []found, buf []byte) ([]byte, error) {
 	cold := k.warm(list)
 	if len(list) == 1 && len(cold) == 1 {
 		kv, err := k.load(cold[0].version)
 		cold[0].kv = kv
-		return err
+		return buf, err
 	}
+	buf = placeIn(buf, cold)
 	if len(cold) < 2*aloneBelow {
-		_, err := k.readCold(cold, nil)
-		return err
+		return buf, k.readCold(cold)
 	}
 	// The halves are in different blocks of the store.
 	var err error
 	var other sync.WaitGroup
 	half := len(cold) / 2
-	other.Go(func() { _, err = k.readCold(cold[half:], nil) })
-	_, first := k.readCold(cold[:half], nil)
+	other.Go(func() { err = k.readCold(cold[half:]) })
+	first := k.readCold(cold[:half])
 	other.Wait()
-	return errors.Join(first, err)
+	return buf, errors.Join(first, err)
 }
 
 // fewTurns is how many lists may read the disk at the same time, unless GOMAXPROCS is higher.
@@ -122,7 +122,8 @@ func (k *Keyspace) loadInTurn(list []found, done <-chan struct{}, turn func(), b
 		return buf, err
 	}
 	defer k.endTurn()
-	return k.readCold(cold, buf)
+	buf = placeIn(buf, cold)
+	return buf, k.readCold(cold)
 }
 
 // takeTurn waits until this list may read the disk; see loadInTurn. The caller must call endTurn,
@@ -149,31 +150,43 @@ func (k *Keyspace) warm(list []found) (cold []*found) {
 			continue
 		}
 		if f.kv = k.cache.get(f.version); f.kv == nil {
-			cold = append(cold, f)
+			cold = append(slices.Grow(cold, len(list)-i), f)
 		}
 	}
-	slices.SortFunc(cold, func(a, b *found) int { return compareRevisions(a.version, b.version) })
+	sortByRevision(cold)
 	return cold
 }
 
-// readCold reads records from the store into buf, or into a larger buffer, which it returns. The
-// records must be in the order of their revisions.
-func (k *Keyspace) readCold(list []*found, buf []byte) ([]byte, error) {
-	if len(list) == 0 {
-		return buf, nil
-	}
-	revs, size := make([]store.Revision, len(list)), 0
-	for i, f := range list {
-		revs[i] = f.version.revision()
+func sortByRevision(list []*found) {
+	slices.SortFunc(list, func(a, b *found) int { return compareRevisions(a.version, b.version) })
+}
+
+// placeIn gives each record of list a place in buf, or in a larger buffer, which it returns.
+func placeIn(buf []byte, list []*found) []byte {
+	size := 0
+	for _, f := range list {
 		size += int(f.version.size)
 	}
-	if buf = buf[:0]; cap(buf) < size {
-		buf = make([]byte, 0, size)
+	if cap(buf) < size {
+		buf = make([]byte, size)
 	}
-	err := k.store.ReadRecords(revs, func(i int, value []byte) {
-		begin := len(buf)
-		buf = append(buf, value...)
-		list[i].kv = buf[begin:len(buf):len(buf)]
-	})
-	return buf, err
+	rest := buf[:size]
+	for _, f := range list {
+		f.kv, rest = rest[:f.version.size:f.version.size], rest[f.version.size:]
+	}
+	return buf
+}
+
+// readCold reads records from the store to their places. They must be in the order of their revisions.
+func (k *Keyspace) readCold(list []*found) error {
+	if len(list) == 0 {
+		return nil
+	}
+	revs := make([]store.Revision, len(list))
+	for i, f := range list {
+		revs[i] = f.version.revision()
+	}
+	var wrong error
+	err := k.store.ReadRecords(revs, func(i int, record []byte) { wrong = errors.Join(wrong, list[i].take(record)) })
+	return errors.Join(err, wrong)
 }

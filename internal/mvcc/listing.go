@@ -277,8 +277,10 @@ func (l *Listing) walk(fn func(found) error) error {
 // Each reads the records, in the order of the answer. They are shared and must not be changed.
 // It stops at the first error of fn or of the store. If the revision is not pinned, it may
 // return errs.Compacted or ErrStale. The records already passed to fn are then invalid.
-func (l *Listing) Each(fn func(record []byte) error) error {
-	err := l.each(fn)
+func (l *Listing) Each(fn func(record []byte) error) error { return l.unlessSwept(l.each(fn)) }
+
+// unlessSwept returns err, the result of reading the records, unless a sweep may have deleted some of them meanwhile.
+func (l *Listing) unlessSwept(err error) error {
 	if l.pin == nil {
 		if stale := l.view.fresh(l.request.Revision); stale != nil {
 			return stale
@@ -332,7 +334,10 @@ func (l *Listing) portion(fn func(record []byte) error) *portion {
 		}
 	}
 	if l.pin == nil {
-		return &portion{most: portionBytes, full: each(l.view.keyspace.loadMany)}
+		return &portion{most: portionBytes, full: each(func(list []found) error {
+			_, err := l.view.keyspace.loadMany(list, nil)
+			return err
+		})}
 	}
 	var buf []byte
 	return &portion{most: firstPortion, full: each(func(list []found) (err error) {

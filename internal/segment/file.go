@@ -51,11 +51,7 @@ func (p *part) block(r Revision) (begin, end int64) {
 	if r.Main < p.from {
 		return 0, 0
 	}
-	main, sub := uint32(r.Main-p.from), uint32(r.Sub)
-	next := sort.Search(len(p.entries), func(i int) bool {
-		e := &p.entries[i]
-		return e.main > main || e.main == main && e.sub > sub
-	})
+	next := above(p.entries, uint32(r.Main-p.from), uint32(r.Sub))
 	if next == 0 {
 		return 0, 0
 	}
@@ -64,6 +60,25 @@ func (p *part) block(r Revision) (begin, end int64) {
 		end = int64(p.entries[next].offset)
 	}
 	return int64(p.entries[next-1].offset), end
+}
+
+// above returns the index of the first entry with a higher revision, or len(entries). Most steps of a binary search would
+// miss the processor's caches. So the search begins where the entry is if the revisions are evenly spaced, and widens.
+func above(entries []entry, main, sub uint32) int {
+	higher := func(i int) bool { return entries[i].main > main || entries[i].main == main && entries[i].sub > sub }
+	n := len(entries)
+	if n == 0 || !higher(n-1) {
+		return n
+	}
+	lo := int(uint64(main) * uint64(n-1) / (uint64(entries[n-1].main) + 1))
+	hi := lo
+	for step := 1; lo > 0 && higher(lo); step *= 4 {
+		lo, hi = max(lo-step, 0), lo
+	}
+	for step := 1; !higher(hi); step *= 4 {
+		lo, hi = hi, min(hi+step, n-1)
+	}
+	return lo + sort.Search(hi-lo, func(i int) bool { return higher(lo + i) })
 }
 
 // read fills b with the bytes at an offset.

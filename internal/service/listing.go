@@ -72,14 +72,10 @@ func (s *Service) answerRange(c *rpc.Call, r *etcdserverpb.RangeRequest) {
 		if waits = !s.mayAnswer(c, r, size); waits {
 			return nil
 		}
-		err = l.Each(func(record []byte) error {
-			reply.KVs = append(reply.KVs, record)
-			return nil
-		})
-		if err == nil {
+		return l.Whole(func(records [][]byte) {
+			reply.KVs = records
 			c.Reply(reply)
-		}
-		return err
+		})
 	})
 	if waits {
 		return
