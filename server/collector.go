@@ -19,6 +19,10 @@ const (
 	smallestGarbage = 64 << 20
 	mostPercent     = 100
 	leastPercent    = 35
+	// largestGarbage is the growth in bytes that frequent collections may bring about, unless largePercent allows more.
+	// The garbage of the last collection of a busy period leaves holes between live objects, which stay resident.
+	largestGarbage = 512 << 20
+	largePercent   = 50
 	// loadingPercent applies until the member has started. Startup reads the index, almost none of which becomes
 	// garbage.
 	loadingPercent = 400
@@ -110,7 +114,8 @@ func (h heapUse) room(percent int) bool { return h.used <= h.live+h.live/200*uin
 // of a processor that collections take.
 func percentFor(live uint64, percent int, share float64) int {
 	least := min(max(smallestGarbage*100/max(live, 1), leastPercent), mostPercent)
-	return int(min(max(float64(least), float64(percent)*share/collectorShare), mostPercent))
+	most := min(max(largestGarbage*100/max(live, 1), largePercent), mostPercent)
+	return int(min(max(float64(least), float64(percent)*share/collectorShare), float64(most)))
 }
 
 // set changes GOGC. That stops all goroutines for a moment, so small changes are skipped.
