@@ -145,12 +145,7 @@ func (by *Rights) Lease(right auth.Right, id int64) error {
 	}
 	// Often one permission covers all keys.
 	if least, greatest := by.Leases.Ends(id); by.Keys(right, []byte(least), append([]byte(greatest), 0)) != nil {
-		var err error
-		by.Leases.EachKey(id, func(key string) bool {
-			err = by.Keys(right, []byte(key), nil)
-			return err == nil
-		})
-		if err != nil {
+		if err := checkEachKey(*by, right, id); err != nil {
 			return err
 		}
 	}
@@ -158,6 +153,15 @@ func (by *Rights) Lease(right auth.Right, id int64) error {
 		by.leases = append(by.leases, id)
 	}
 	return nil
+}
+
+// checkEachKey checks a right to each key of a lease. by is a copy, because the callback moves it to the heap.
+func checkEachKey(by Rights, right auth.Right, id int64) (err error) {
+	by.Leases.EachKey(id, func(key string) bool {
+		err = by.Keys(right, []byte(key), nil)
+		return err == nil
+	})
+	return err
 }
 
 // Txn checks a transaction. It needs the permission to read the compared keys, and the

@@ -60,7 +60,7 @@ func (e *epochs) add(key string, main int64, delta int32) {
 		e.closedBytes -= closed[0].keys.size()
 		closed = closed[1:]
 	}
-	e.closed, e.open, e.openBytes = closed, nil, 0
+	e.closed, e.open, e.openBytes = closed, make([]change, 0, len(e.open)), 0
 }
 
 func newEpoch(changes []change) *epoch {

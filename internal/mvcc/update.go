@@ -61,6 +61,7 @@ type Update struct {
 
 // Save writes the changes since the last Publish to b. The caller must commit b before Publish.
 func (u *Update) Save(b *store.Batch) {
+	b.Grow(len(u.changes))
 	for i := range u.changes {
 		c := &u.changes[i]
 		u.entry = appendEntry(u.entry[:0], c.key, c.version)

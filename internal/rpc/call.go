@@ -19,10 +19,10 @@ type Call struct {
 	id       uint32
 	m        *method // nil for a web request
 	h        *headers
-	own      headers // storage for h if the header block is not cacheable
-	deadline int64   // on the clock of Server.now; 0 for none
-	began    int64   // when the engine began to process the input that has this call
-	started  int64   // when its inline handler started
+	own      *headers // storage for h if the header block is not cacheable; nil until it is needed
+	deadline int64    // on the clock of Server.now; 0 for none
+	began    int64    // when the engine began to process the input that has this call
+	started  int64    // when its inline handler started
 
 	// Only the connection's goroutine writes the following fields, except for userData, which the handler writes
 	// under conn.mu. After Keep, other goroutines may read kept and userData; after KeepPayload, also whole and
@@ -432,7 +432,7 @@ func (c *Conn) closeLocked(call *Call) {
 	}
 	call.closed = true
 	delete(c.mu.calls, call.id)
-	c.mu.headers -= call.own.size
+	c.mu.headers -= call.ownHeaderBytes()
 	if call.heapIndex > 0 {
 		c.mu.deadlines.remove(call)
 	}

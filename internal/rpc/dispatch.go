@@ -17,9 +17,23 @@ func (c *Conn) newCall() *Call {
 		c.free = c.free[:n-1]
 		return call
 	}
-	call := &Call{conn: c}
-	call.own.contentLength = -1
-	return call
+	return &Call{conn: c}
+}
+
+// ownHeaders returns the empty storage of a call for a header block that is not cacheable.
+func (call *Call) ownHeaders() *headers {
+	if call.own == nil {
+		call.own = &headers{contentLength: -1}
+	}
+	return call.own
+}
+
+// ownHeaderBytes returns the size of the headers that no other call shares.
+func (call *Call) ownHeaderBytes() int {
+	if call.own == nil {
+		return 0
+	}
+	return call.own.size
 }
 
 const (
@@ -33,7 +47,9 @@ func (c *Conn) recycle(call *Call) {
 		return
 	}
 	own, buf := call.own, call.asm.buf[:0]
-	own.reset()
+	if own != nil {
+		own.reset()
+	}
 	*call = Call{conn: c, own: own}
 	call.asm.buf = buf
 	c.free = append(c.free, call)
@@ -128,7 +144,7 @@ func (c *Conn) open(call *Call) {
 	c.mu.Lock()
 	call.sendWindow = c.mu.out.streamWindow
 	c.mu.calls[call.id] = call
-	c.mu.headers += call.own.size
+	c.mu.headers += call.ownHeaderBytes()
 	call.began = c.burstAt
 	if call.m != nil {
 		c.mu.counters.of(call.m).Started++

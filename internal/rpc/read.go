@@ -386,9 +386,11 @@ func (c *Conn) onBlock(raw []byte) error {
 		return c.onRequest(nil, h)
 	}
 	call := c.newCall()
-	h := &call.own
+	var h *headers
 	if b.cache.cacheable(raw) {
 		h = &headers{contentLength: -1, userCache: &atomic.Pointer[any]{}}
+	} else {
+		h = call.ownHeaders()
 	}
 	b.h = h
 	_, err := c.dec.Write(raw)
@@ -398,7 +400,7 @@ func (c *Conn) onBlock(raw []byte) error {
 	if err != nil {
 		return http2.ConnectionError(http2.ErrCodeCompression)
 	}
-	if h == &call.own {
+	if h == call.own {
 		b.cache.clear()
 	} else {
 		b.cache.put(raw, h)

@@ -188,6 +188,9 @@ func (l *Log) extend(parts []part) []part {
 	return append(parts, now)
 }
 
+// roomyTail is the largest number of records for which a new tail has room.
+const roomyTail = 1 << 16
+
 // publish replaces the set, and removes as many records from the beginning of the tail as were written. replaced is 1 if segments were
 // replaced or removed.
 func (l *Log) publish(parts []part, written, replaced int) {
@@ -197,7 +200,9 @@ func (l *Log) publish(parts []part, written, replaced int) {
 	next.replaced = last.replaced + replaced
 	l.mu.now = next
 	if written > 0 {
-		l.mu.tail = slices.Clone(l.mu.tail[written:])
+		// The next tail will probably be as long as this one.
+		rest := l.mu.tail[written:]
+		l.mu.tail = append(make([]Record, 0, max(len(rest), min(len(l.mu.tail), roomyTail))), rest...)
 		l.dropLate()
 	}
 	l.mu.Unlock()

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -23,6 +24,9 @@ type Batch struct {
 
 // NewBatch returns an empty batch.
 func (s *Store) NewBatch() *Batch { return &Batch{store: s, batch: s.db.NewBatch()} }
+
+// Grow makes room for n more calls of SetRecord.
+func (b *Batch) Grow(n int) { b.records = slices.Grow(b.records, n) }
 
 // SetRecord writes a record and its entry. The index is built from the entries at startup. value is an encoded
 // KeyValue, which the caller must not modify afterwards. Records must be written in the order of their revisions, each
