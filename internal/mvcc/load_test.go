@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -157,6 +159,65 @@ func TestLoad_OrdersTheGarbageOfAllPieces(t *testing.T) {
 	for piece := range int64(pieces) {
 		require.Equal(t, u.garbage.compact(piece*loadPiece), again.garbage.compact(piece*loadPiece), "piece %d", piece)
 	}
+}
+
+// A key with more versions than a page, keys that fill a page by their size, and several changes of a key in one revision:
+// the loaded garbage has the size of the written one at each revision, and its sweep leaves the same records.
+func TestLoad_RestoresTheGarbageOfUnevenKeys(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(8)) // more readers than parts
+	r := rand.New(rand.NewPCG(7, 8))
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	var revisions []int64
+	long := strings.Repeat("k", pageKeyBytes/40)
+	for i := range 2 * pageVersions {
+		key := []byte("hot")
+		if i < 50 {
+			key = fmt.Appendf(nil, "%s/%d", long, r.IntN(20))
+		} else if r.IntN(3) == 0 {
+			key = fmt.Appendf(nil, "key/%d", r.IntN(2000))
+		}
+		if r.IntN(5) == 0 {
+			_, _, err := u.DeleteRange(key, nil, nil)
+			require.NoError(t, err)
+		} else {
+			u.Put(key, make([]byte, r.IntN(50)), 0)
+		}
+		if r.IntN(20) == 0 {
+			revisions = append(revisions, u.End())
+		}
+		if i > pageVersions*3/2 && i%1000 == 0 {
+			u.End()
+			commit(t, s, u)
+			u.revision += loadPiece
+		}
+	}
+	u.End()
+	u.Put([]byte("last"), nil, 0) // a compaction keeps the tombstones of its own revision
+	u.End()
+	written := commit(t, s, u)
+	again, err := Load(s, u.Revision(), 1<<20)
+	require.NoError(t, err)
+	check(t, again.Publish().tree)
+	for _, rev := range append(slices.Compact(revisions), u.Revision()) {
+		require.Equal(t, u.InUse(), again.InUse(), "before %d", rev)
+		require.Equal(t, u.Compact(rev), again.Compact(rev))
+	}
+	commit(t, s, again)
+	for more := true; more; {
+		b := s.NewBatch()
+		more, err = again.Sweep(b, 1000)
+		require.NoError(t, err)
+		require.NoError(t, b.Commit())
+	}
+	left, entries := 0, s.Entries(store.Revision{}, store.Revision{})
+	for entries.Next() {
+		left++
+	}
+	require.NoError(t, entries.Close())
+	require.Equal(t, written.Keys(), left)
 }
 
 // countAt returns the number of keys at a revision. It reads no values, because the store

@@ -37,3 +37,19 @@ func TestAbove_AgainstABinarySearch(t *testing.T) {
 		}
 	}
 }
+
+// Earlier versions wrote larger blocks.
+func TestReader_ReadsBlocksOfAnySize(t *testing.T) {
+	r := newRig(t, 1)
+	r.append(10)
+	require.NoError(t, r.log.Flush())
+	active := r.log.writing.active
+	require.Greater(t, len(active.entries), 4)
+	active.entries = []entry{active.entries[0], active.entries[4]}
+	require.NoError(t, r.log.Close(true))
+	r.open()
+	parts := r.log.mu.now.parts
+	require.Len(t, parts[len(parts)-1].entries, 2)
+	r.check()
+	require.NoError(t, r.log.Close(true))
+}
