@@ -483,6 +483,33 @@ func revisionsOf(t *testing.T, all func(from, to store.Revision) *store.Records)
 	return list
 }
 
+// The keys of loaded moves do not keep the pages of the load in memory.
+func TestMoves_KeepNoPages(t *testing.T) {
+	s := open(t, disk.New())
+	u, err := Load(s, 1, 1<<14)
+	require.NoError(t, err)
+	u.Put([]byte("leased"), nil, 7)
+	u.Put(make([]byte, pageKeyBytes), nil, 0)
+	u.End()
+	commit(t, s, u)
+	again, err := Load(s, u.Revision(), 1<<14)
+	require.NoError(t, err)
+	require.NoError(t, s.Close())
+	require.Equal(t, []Move{{"leased", 0, 7}}, again.Moves())
+	heap := func() int64 {
+		var m runtime.MemStats
+		for range 3 { // pools keep their memory for two collections
+			runtime.GC()
+		}
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	before := heap()
+	again.moves = nil
+	require.Less(t, before-heap(), int64(pageKeyBytes/2))
+	runtime.KeepAlive(again)
+}
+
 // A long list of moves, as after a start with many leases, is not kept. Its keys would keep the
 // memory of their records.
 func TestMoves_LongListIsReleased(t *testing.T) {

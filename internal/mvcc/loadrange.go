@@ -1,6 +1,9 @@
 package mvcc
 
-import "iter"
+import (
+	"iter"
+	"strings"
+)
 
 // keyRange is a range of the keys while the index is loaded.
 type keyRange struct {
@@ -61,7 +64,7 @@ func (r *keyRange) chain(versions pages, list []place) {
 		older = nil
 		r.leaves.push(key, v)
 		if lease := v.lease(); lease != 0 {
-			r.moves = append(r.moves, Move{key, 0, lease})
+			r.moves = append(r.moves, Move{strings.Clone(key), 0, lease})
 		}
 	}
 }

@@ -10,7 +10,7 @@
 //
 // Invariants:
 //
-//   - The memory for reads is small: an index entry leads to a block of 4 KiB, or to one record that is larger.
+//   - The index takes about a hundredth of the records' size: an entry leads to a block of at least 1 KiB.
 //   - Every record has a checksum, which each read compares. An error names the damaged file.
 //   - Records that were appended before a successful Flush survive any crash. Later ones may survive in part. The owner appends those
 //     again, in a segment that covers their revisions from then on.

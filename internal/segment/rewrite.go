@@ -96,7 +96,7 @@ func (l *Log) RewriteAll(needed func(from, to int64, fn func(Revision) error) er
 			for i := range parts {
 				if p := &parts[i]; p.from >= next && p.live.Load() < p.end-headerBytes {
 					next = p.from + 1
-					refused = room(p.end)
+					refused = room(p.end + entryBytes*(p.end/blockBytes+1) + footerBytes)
 					return window{first: i, count: 1}, refused == nil
 				}
 			}
