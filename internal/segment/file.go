@@ -83,9 +83,25 @@ func above(entries []entry, main, sub uint32) int {
 
 // read fills b with the bytes at an offset.
 func (p *part) read(b []byte, offset int64) error {
-	if readAtOnce(p.reads, b, offset) {
+	if ok, _ := readAtOnce(p.reads, b, offset); ok {
 		return nil
 	}
+	return p.readAndWait(b, offset)
+}
+
+// readOrRequest is like read. If the kernel lacks some of the bytes, it makes the disk begin to read them, and returns ErrRequested.
+func (p *part) readOrRequest(b []byte, offset int64) error {
+	switch ok, onDisk := readAtOnce(p.reads, b, offset); {
+	case ok:
+		return nil
+	case onDisk:
+		_ = p.reads.Prefetch(offset, int64(len(b))) // the later read reports errors
+		return ErrRequested
+	}
+	return p.readAndWait(b, offset)
+}
+
+func (p *part) readAndWait(b []byte, offset int64) error {
 	n, err := p.reads.ReadAt(b, offset)
 	if n == len(b) {
 		return nil

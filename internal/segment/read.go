@@ -9,6 +9,9 @@ import (
 // ErrNotFound is returned for a revision without a record.
 var ErrNotFound = errors.New("segment: no record at this revision")
 
+// ErrRequested is returned by Request for a record that the disk is reading.
+var ErrRequested = errors.New("segment: the record is requested from the disk")
+
 // Bounds of the bytes that a Reader reads ahead, when it is asked for neighbouring records.
 const (
 	firstAhead = 16 << 10
@@ -25,6 +28,8 @@ type Reader struct {
 	begin int64 // the file offset of buf[0]
 	buf   []byte
 	ahead int64
+	// requested means that buf is not filled: its bytes were only requested from the disk.
+	requested bool
 }
 
 var readers = sync.Pool{New: func() any { return new(Reader) }}
@@ -63,8 +68,8 @@ func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok bool) {
 		} else if int64(cap(r.buf)) < n {
 			r.buf = make([]byte, n)
 		}
-		r.part, r.begin, r.buf = p, begin, r.buf[:end-begin]
-		if !readAtOnce(p.reads, r.buf, begin) {
+		r.part, r.begin, r.buf, r.requested = p, begin, r.buf[:end-begin], false
+		if ok, _ := readAtOnce(p.reads, r.buf, begin); !ok {
 			r.part = nil
 			return one, false
 		}
@@ -75,7 +80,13 @@ func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok bool) {
 
 // Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more
 // may or may not be found. Errors: ErrNotFound, a DamageError.
-func (r *Reader) Read(rev Revision) (Record, error) {
+func (r *Reader) Read(rev Revision) (Record, error) { return r.read(rev, true) }
+
+// Request is like Read, but it may return ErrRequested instead of waiting for the disk. The caller can request more records meanwhile,
+// and then calls Read for each. A disk serves many requests at once in little more time than one.
+func (r *Reader) Request(rev Revision) (Record, error) { return r.read(rev, false) }
+
+func (r *Reader) read(rev Revision, wait bool) (Record, error) {
 	if n := len(r.tail); n > 0 && rev.Main >= r.tail[0].Revision.Main {
 		if i := sort.Search(n, func(i int) bool { return r.tail[i].Revision.Compare(rev) >= 0 }); i < n && r.tail[i].Revision == rev {
 			return r.tail[i], nil
@@ -93,7 +104,7 @@ func (r *Reader) Read(rev Revision) (Record, error) {
 	if begin == end {
 		return Record{}, ErrNotFound
 	}
-	block, err := r.load(p, begin, end)
+	block, err := r.load(p, begin, end, wait)
 	if err != nil {
 		return Record{}, err
 	}
@@ -137,10 +148,15 @@ func (p *part) absent(block []byte) error {
 var errSum = errors.New("a record's checksum is wrong")
 
 // load returns the bytes of a part from begin to end. It reads ahead as long as successive calls ask for
-// nearby blocks in ascending order.
-func (r *Reader) load(p *part, begin, end int64) ([]byte, error) {
+// nearby blocks in ascending order. Unless wait is set, it may return ErrRequested.
+func (r *Reader) load(p *part, begin, end int64, wait bool) ([]byte, error) {
 	if r.part != nil && r.part.file == p.file && begin >= r.begin && end <= r.begin+int64(len(r.buf)) {
-		return r.buf[begin-r.begin : end-r.begin], nil
+		if !r.requested {
+			return r.buf[begin-r.begin : end-r.begin], nil
+		}
+		if !wait {
+			return nil, ErrRequested
+		}
 	}
 	if r.part != nil && r.part.file == p.file && begin >= r.begin && begin <= r.begin+int64(len(r.buf))+firstAhead {
 		r.ahead = min(max(2*r.ahead, firstAhead), mostAhead)
@@ -152,9 +168,17 @@ func (r *Reader) load(p *part, begin, end int64) ([]byte, error) {
 		r.buf = make([]byte, n)
 	}
 	r.part, r.begin, r.buf = p, begin, r.buf[:n]
-	if err := p.read(r.buf, begin); err != nil {
-		r.part = nil
-		return nil, err
+	var err error
+	if wait {
+		err = p.read(r.buf, begin)
+	} else {
+		err = p.readOrRequest(r.buf, begin)
 	}
-	return r.buf[:end-begin], nil
+	if r.requested = errors.Is(err, ErrRequested); err == nil {
+		return r.buf[:end-begin], nil
+	}
+	if !r.requested {
+		r.part = nil
+	}
+	return nil, err
 }

@@ -371,9 +371,9 @@ func (r *reader) meta(name string, durable bool) *SpaceCursor {
 	return &SpaceCursor{r.cursor(key, append(key[:len(key):len(key)], 0), durable)}
 }
 
-// ReadRecords reads the records of live versions with ascending revisions. It calls fn for each
-// with its index in revs. The value is valid during the call. This costs less than separate
-// reads.
+// ReadRecords reads the records of live versions with ascending revisions. It calls fn once for each, in any order,
+// with its index in revs. The value is valid during the call. This costs less than separate reads, and the records that
+// are not in memory are requested from the disk all at once.
 func (r *reader) ReadRecords(revs []Revision, fn func(i int, value []byte)) error {
 	if err := r.enter(); err != nil {
 		return err
@@ -381,15 +381,29 @@ func (r *reader) ReadRecords(revs []Revision, fn func(i int, value []byte)) erro
 	defer r.leave()
 	records := r.records.NewReader()
 	defer records.Close()
-	for i, rev := range revs {
-		one, err := records.Read(rev)
+	read := func(i int, from func(*segment.Reader, Revision) (segment.Record, error)) error {
+		one, err := from(records, revs[i])
 		if errors.Is(err, segment.ErrNotFound) {
-			one.Value, _, err = r.record(rev, nil)
+			one.Value, _, err = r.record(revs[i], nil)
 		}
-		if err != nil {
-			return fmt.Errorf("store: read %d records: %w", len(revs), r.cause(err))
+		if err == nil {
+			fn(i, one.Value)
 		}
-		fn(i, one.Value)
+		return err
+	}
+	failed := func(err error) error { return fmt.Errorf("store: read %d records: %w", len(revs), r.cause(err)) }
+	var requested []int
+	for i := range revs {
+		if err := read(i, (*segment.Reader).Request); errors.Is(err, segment.ErrRequested) {
+			requested = append(requested, i)
+		} else if err != nil {
+			return failed(err)
+		}
+	}
+	for _, i := range requested {
+		if err := read(i, (*segment.Reader).Read); err != nil {
+			return failed(err)
+		}
 	}
 	return nil
 }
