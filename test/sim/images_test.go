@@ -27,14 +27,14 @@ import (
 // with such a disk must have every acknowledged put, and each other put completely or not at
 // all. SIM_IMAGES is the number of disks.
 func TestCrashImages(t *testing.T) {
-	want := int(number(t, "SIM_IMAGES", 300))
+	want := int(number(t, "SIM_IMAGES", 1500)) // enough for the loop to use the append stage
 	l := newLoaded(t, want)
 	for rounds := 0; l.looked < want; rounds++ {
 		require.Less(t, rounds, 10*want+100, "the log is not synced any more")
 		for range 1 + l.rng.IntN(8) {
 			l.put()
 		}
-		require.NoError(t, l.core.Turn())
+		l.turn()
 		switch l.rng.IntN(6) {
 		case 0:
 			require.NoError(t, l.data.Store().Flush())
@@ -52,9 +52,10 @@ func TestCrashImages(t *testing.T) {
 // loaded is a member under load.
 type loaded struct {
 	*harness
-	t    *testing.T
-	rng  *rand.Rand
-	core *replica.Core
+	t      *testing.T
+	rng    *rand.Rand
+	core   *replica.Core
+	stages *manual
 
 	sent, flushes int
 	acked         []int // numbers of the puts in the order of their acknowledgement
@@ -62,17 +63,35 @@ type loaded struct {
 }
 
 func newLoaded(t *testing.T, want int) *loaded {
-	l := &loaded{t: t, rng: rand.New(rand.NewPCG(7, 7)), want: want}
+	l := &loaded{t: t, rng: rand.New(rand.NewPCG(7, 7)), stages: &manual{inPlace: true}, want: want}
 	l.harness = newHarness(t, store.Options{DisableAutomaticCompactions: true}, wal.Options{SegmentBytes: 64 << 10, Salt: 1, AroundSync: func(sync func() error) error {
 		if l.core != nil {
 			l.look()
 		}
 		return sync()
 	}})
-	core := replica.NewCore(l.config(), &manual{inPlace: true})
+	core := replica.NewCore(l.config(), l.stages)
 	require.NoError(t, core.Turn())
 	l.core = core
 	return l
+}
+
+// turn runs the loop, and the stages for all tasks that the loop hands over.
+func (l *loaded) turn() {
+	for s := l.stages; ; {
+		require.NoError(l.t, l.core.Turn())
+		appends, applies := s.appends, s.applies
+		if len(appends)+len(applies) == 0 {
+			return
+		}
+		s.appends, s.applies = nil, nil
+		if len(appends) > 0 {
+			l.core.WriteLog(appends)
+		}
+		for _, task := range applies {
+			l.core.ApplyEntries(task)
+		}
+	}
 }
 
 // putKey and putValue return the key and the value of a put.
