@@ -13,16 +13,21 @@ import (
 // revokes expired leases share it. The state machine reports changes of leases to it, so it
 // exists before the Lessor.
 type Clock struct {
-	now func() time.Duration
-	mu  struct {
+	now  func() time.Duration
+	pace lease.Pace
+	mu   struct {
 		sync.Mutex
 		keeper *lease.Keeper
 		ticks  int64 // Replica.Ticks at the last search for expired leases
 		// ended has a channel for each expired lease that a client wants to renew. The channel is closed when the
 		// lease is gone, when revocations are blocked, or when this member no longer leads.
 		ended map[int64]chan struct{}
+		// promoting is set while promoteLocked has released the lock. missed has the changes since then.
+		promoting bool
+		missed    []lease.Change
 	}
-	more chan struct{} // capacity 1; signals that more leases may be revoked now
+	promoted *sync.Cond    // on mu; signals that promoting was cleared
+	more     chan struct{} // capacity 1; signals that more leases may be revoked now
 
 	granted, revoked, renewed, expired atomic.Uint64
 	ttls                               *histogram.Histogram // in ttlUnit
@@ -36,7 +41,8 @@ const ttlUnit = time.Microsecond
 // becomes leader, all leases are extended by electionTimeout.
 func NewClock(electionTimeout time.Duration, now func() time.Duration) *Clock {
 	c := &Clock{now: now, more: make(chan struct{}, 1), ttls: histogram.New(1, histogram.Doubling(ttlUnit, 24))}
-	c.mu.keeper = lease.NewKeeper(lease.Pace{Extension: electionTimeout})
+	c.pace, c.promoted = lease.Pace{Extension: electionTimeout}, sync.NewCond(&c.mu)
+	c.mu.keeper = lease.NewKeeper(c.pace)
 	c.mu.ended = map[int64]chan struct{}{}
 	return c
 }
@@ -56,6 +62,9 @@ func (c *Clock) Applied(changes []lease.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.keeper.Apply(changes, c.now())
+	if c.mu.promoting {
+		c.mu.missed = append(c.mu.missed, changes...)
+	}
 	for _, one := range changes {
 		if gone := c.mu.ended[one.ID]; gone != nil && one.Kind == lease.Revoked {
 			close(gone)
@@ -72,6 +81,22 @@ func (c *Clock) OnBecomeLeader(term uint64) {
 	if c.mu.keeper.Term() != term { // keeperLocked may have promoted the keeper already
 		c.mu.keeper.BecomeLeader(term)
 	}
+}
+
+// promoteLocked promotes the Keeper for a term, with the leases of v. It releases the lock meanwhile: a million
+// leases take a second, and a raft loop that waits so long in Applied loses its leadership.
+func (c *Clock) promoteLocked(term uint64, v *lease.View) {
+	k := c.mu.keeper
+	c.mu.keeper, c.mu.promoting = lease.NewKeeper(c.pace), true
+	c.mu.Unlock()
+	k.Promote(term, v, c.now())
+	c.mu.Lock()
+	if c.mu.keeper.ExpectedTerm() <= term { // otherwise this member leads in a later term by now
+		k.Apply(c.mu.missed, c.now())
+		c.mu.keeper = k
+	}
+	c.mu.promoting, c.mu.missed = false, nil
+	c.promoted.Broadcast()
 }
 
 // wakeLocked wakes all callers that wait for leases to be gone, so that they check again.

@@ -35,20 +35,25 @@ func New(c Config) *Lessor { return &Lessor{c} }
 
 // keeperLocked returns the Keeper, promoted for the term in which this member leads. It returns
 // nil if this member does not lead, or has not applied everything from earlier leaders yet.
-// After a promotion, Clock.Applied may report changes that the Keeper already has.
+// After a promotion, Clock.Applied may report changes that the Keeper already has. The lock is
+// released during a promotion.
 func (l *Lessor) keeperLocked() *lease.Keeper {
 	c := l.c.Clock
-	k, raft := c.mu.keeper, l.c.Replica.Status()
-	if raft.Established && raft.Term == k.Term() {
-		return k
+	for {
+		for c.mu.promoting {
+			c.promoted.Wait()
+		}
+		k, raft := c.mu.keeper, l.c.Replica.Status()
+		if raft.Established && raft.Term == k.Term() {
+			return k
+		}
+		c.wakeLocked()
+		if !raft.IsLeader || raft.Term != k.ExpectedTerm() {
+			k.Demote()
+		}
+		if !raft.Established {
+			return nil
+		}
+		c.promoteLocked(raft.Term, l.c.View().Leases)
 	}
-	c.wakeLocked()
-	if !raft.IsLeader || raft.Term != k.ExpectedTerm() {
-		k.Demote()
-	}
-	if !raft.Established {
-		return nil
-	}
-	k.Promote(raft.Term, l.c.View().Leases, c.now())
-	return k
 }

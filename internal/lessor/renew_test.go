@@ -25,15 +25,22 @@ import (
 // leader is the only member of a cluster. Its clock and its disk belong to the test.
 type leader struct {
 	*Lessor
-	t    *testing.T
-	now  atomic.Int64
-	disk sync.Mutex // the log cannot be written while it is held
+	t   *testing.T
+	now atomic.Int64
+	// onNow, if set, is called by the next reader of the clock.
+	onNow atomic.Pointer[func()]
+	disk  sync.Mutex // the log cannot be written while it is held
 }
 
 func lead(t *testing.T) *leader {
 	t.Helper()
 	m := &leader{t: t}
-	now := func() time.Duration { return time.Duration(m.now.Load()) }
+	now := func() time.Duration {
+		if f := m.onNow.Swap(nil); f != nil {
+			(*f)()
+		}
+		return time.Duration(m.now.Load())
+	}
 	clock := NewClock(time.Second, now)
 	around := func(sync func() error) error {
 		m.disk.Lock()
