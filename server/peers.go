@@ -17,6 +17,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/version"
 	"etcd.alt/internal/member"
+	"etcd.alt/internal/pbwire"
 	"etcd.alt/internal/peer"
 	"etcd.alt/internal/raft"
 )
@@ -71,6 +72,7 @@ func newPeers(m *Member) (*peers, error) {
 		LocalAddr:       m.config.dialFrom(),
 		MaxMessage:      raft.LargestMessage,
 		Logger:          m.logger.Named("peer"),
+		CheckProposal:   pbwire.CheckReplicated,
 		Deliver:         p.deliver,
 		Unreachable:     func(id uint64) { m.replica.ReportUnreachable(id) },
 		SnapshotSent:    p.snapshotSent,

@@ -10,13 +10,9 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// mostNested limits the levels of nested transactions. The proxy decodes transactions, and without a limit the decoder
-// could overflow the stack. Members have a limit of their own, --max-txn-ops.
-const mostNested = 10_000
-
 // txn serves KV.Txn.
 func (p *Proxy) txn(c *rpc.Call) {
-	switch err := pbwire.CheckNesting(c.Payload(), mostNested); {
+	switch err := pbwire.CheckNesting(c.Payload(), pbwire.MostNested); {
 	case errors.Is(err, errs.TooManyOps):
 		c.Fail(errs.Status(err))
 	case err != nil:

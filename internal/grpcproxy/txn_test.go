@@ -7,12 +7,13 @@ import (
 
 	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/pbwire"
 	"etcd.alt/server"
 )
 
 func TestTxn_NestingIsLimitedBeforeDecoding(t *testing.T) {
 	r := &rig{t: t}
-	_, proxy := startProxy(t, startMember(t, func(c *server.Config) { c.MaxTxnOps = 10 * mostNested }))
+	_, proxy := startProxy(t, startMember(t, func(c *server.Config) { c.MaxTxnOps = 10 * pbwire.MostNested }))
 	conn := r.dial(proxy)
 	send := func(levels int) error {
 		txn := &pb.TxnRequest{}
@@ -22,5 +23,5 @@ func TestTxn_NestingIsLimitedBeforeDecoding(t *testing.T) {
 		return conn.Invoke(t.Context(), txnPath, txn, &pb.TxnResponse{})
 	}
 	require.NoError(t, send(200))
-	require.ErrorContains(t, send(mostNested+1), errs.TooManyOps.Error())
+	require.ErrorContains(t, send(pbwire.MostNested+1), errs.TooManyOps.Error())
 }

@@ -13,8 +13,25 @@ const (
 	fieldTxn     protowire.Number = 4
 )
 
-// CheckNesting returns errs.TooManyOps if an encoded TxnRequest has more than most levels of nested
-// transactions. Call it before the generated decoder, which follows a message to any depth.
+// fieldReplicatedTxn is the field of an InternalRaftRequest with a transaction.
+const fieldReplicatedTxn protowire.Number = 6
+
+// MostNested limits the levels of nested transactions, whatever --max-txn-ops allows. Each level takes stack
+// in the decoder, and a stack overflow ends the process.
+const MostNested = 10_000
+
+// CheckReplicated is CheckNesting for the transaction in an encoded InternalRaftRequest, with the limit MostNested.
+func CheckReplicated(request []byte) error {
+	return eachField(request, func(field protowire.Number, txn []byte) error {
+		if field != fieldReplicatedTxn {
+			return nil
+		}
+		return CheckNesting(txn, MostNested)
+	})
+}
+
+// CheckNesting returns errs.TooManyOps if an encoded TxnRequest has more levels of nested
+// transactions than most or MostNested. Call it before the generated decoder, which follows a message to any depth.
 //
 // It returns another error for a field that it cannot parse. The decoder accepts some such fields, and
 // would continue where the check has stopped.
@@ -30,7 +47,7 @@ func CheckNesting(txn []byte, most int) error {
 			case most <= 0:
 				return errs.TooManyOps
 			}
-			return CheckNesting(nested, most-1)
+			return CheckNesting(nested, min(most, MostNested)-1)
 		})
 	})
 }

@@ -1,6 +1,7 @@
 package pbwire
 
 import (
+	"math"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -36,6 +37,27 @@ func TestCheckNesting_CountsLevels(t *testing.T) {
 	require.NoError(t, CheckNesting(deep(t, 5), 5))
 	require.ErrorIs(t, CheckNesting(deep(t, 6), 5), errs.TooManyOps)
 	require.ErrorIs(t, CheckNesting(deep(t, 5000), 128), errs.TooManyOps)
+}
+
+func TestCheckNesting_HasALimitAboveAnySetting(t *testing.T) {
+	require.NoError(t, CheckNesting(deep(t, MostNested), math.MaxInt))
+	require.ErrorIs(t, CheckNesting(deep(t, MostNested+1), math.MaxInt), errs.TooManyOps)
+}
+
+func TestCheckReplicated_ChecksOnlyTransactions(t *testing.T) {
+	tooDeep := deep(t, MostNested+1)
+	check := func(r *pb.InternalRaftRequest) error {
+		b, err := r.MarshalVT()
+		require.NoError(t, err)
+		return CheckReplicated(b)
+	}
+	var allowed, refused pb.TxnRequest
+	require.NoError(t, allowed.UnmarshalVT(deep(t, MostNested)))
+	require.NoError(t, refused.UnmarshalVT(tooDeep))
+	require.NoError(t, check(&pb.InternalRaftRequest{Header: &pb.RequestHeader{ID: 1}, Txn: &allowed}))
+	require.ErrorIs(t, check(&pb.InternalRaftRequest{Header: &pb.RequestHeader{ID: 1}, Txn: &refused}), errs.TooManyOps)
+	require.NoError(t, check(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: tooDeep, Value: tooDeep}}))
+	require.NoError(t, CheckReplicated(nil))
 }
 
 // The decoder cuts a field number to 32 bits, and ignores the excess bits of a varint.

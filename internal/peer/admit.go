@@ -15,8 +15,25 @@ import (
 // stream, or the sender that a post names.
 func (t *Transport) admit(l *link, from uint64, m *raftpb.Message) error {
 	err := admissible(m, from, t.cfg.ID)
+	if err == nil && m.GetType() == raftpb.MsgProp {
+		err = t.checkRequests(m.Entries)
+	}
 	t.refused(l, from, m, err)
 	return err
+}
+
+// checkRequests calls Config.CheckProposal for the normal entries of a proposal. The entries of a leader are
+// not checked: they are in its log already, and a follower that refuses one could never catch up.
+func (t *Transport) checkRequests(entries []*raftpb.Entry) error {
+	for _, e := range entries {
+		if t.cfg.CheckProposal == nil || e.GetType() != raftpb.EntryNormal {
+			continue
+		}
+		if err := t.cfg.CheckProposal(e.Data); err != nil {
+			return fmt.Errorf("proposes a request that cannot be applied: %w", err)
+		}
+	}
+	return nil
 }
 
 // admitSnapshot does the same as admit for the message before a snapshot.

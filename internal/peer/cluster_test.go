@@ -523,6 +523,32 @@ func TestStream_EndsWithARefusedMessage(t *testing.T) {
 	require.EqualValues(t, 5, b.received()[0].GetCommit())
 }
 
+func TestStream_ChecksProposalsButNotTheEntriesOfALeader(t *testing.T) {
+	a := start(t, 1, listen(t, "127.0.0.1:0"))
+	b := start(t, 2, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) {
+		c.CheckProposal = func(data []byte) error {
+			if string(data) != "good" {
+				return errors.New("bad request")
+			}
+			return nil
+		}
+	})
+	introduce(t, a, b)
+	propose := func(requests ...string) {
+		m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(uint64(1)), To: new(uint64(2))}
+		for _, r := range requests {
+			m.Entries = append(m.Entries, &raftpb.Entry{Data: []byte(r)})
+		}
+		a.Send([]*raftpb.Message{m})
+	}
+	propose("good")
+	a.Send([]*raftpb.Message{appOf(1, 2, 3, 7, 1, 10)})
+	soon(t, func() bool { return b.got.Load() == 2 })
+	propose("good", "bad")
+	soon(t, func() bool { return b.Stats().Peers[1].Refused == 1 })
+	require.EqualValues(t, 2, b.got.Load())
+}
+
 // goroutines returns the number of goroutines of this package and of net/http.
 func goroutines() (n int, stacks string) {
 	b := make([]byte, 4<<20)

@@ -37,6 +37,9 @@ type Config struct {
 	MaxMessage int64
 	Logger     *zap.Logger // nil for none
 
+	// CheckProposal, if set, is called with the data of each normal entry that another member proposes. If it returns an
+	// error, the message is refused. It must not keep the data.
+	CheckProposal func(data []byte) error
 	// Deliver is called with each incoming message and takes ownership of it. If it returns an error, the
 	// message is dropped. Deliver runs on the goroutine that read the message. It may call Send, and may
 	// block for a write to the log.
