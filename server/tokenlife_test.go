@@ -34,6 +34,8 @@ type island struct {
 	later   atomic.Int64 // nanoseconds
 	cut     atomic.Uint64
 	keys    string // the directory of the keys of JWTs
+	// admitted, if set, is called before each proposal.
+	admitted atomic.Pointer[func()]
 }
 
 // writeKeys replaces the keys for JWTs.
@@ -70,6 +72,11 @@ func newIsland(t *testing.T, kind string, n int) *island {
 		one.BcryptCost, one.AuthToken = 4, config
 	}
 	c.env.now = func() time.Time { return time.Now().Add(time.Duration(c.later.Load())) }
+	c.env.admitted = func() {
+		if f := c.admitted.Load(); f != nil {
+			(*f)()
+		}
+	}
 	c.env.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
 		return func(all []*raftpb.Message) {
 			if cut := c.cut.Load(); cut != 0 {

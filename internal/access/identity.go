@@ -38,9 +38,8 @@ type Credential struct {
 	// now is the arrival time of the call. It is zero for streams: their token is checked at
 	// the present time.
 	now time.Time
-	// lasting is the valid token of a call that may take longer than the token lives, such as a lock;
-	// nil for none. For this call, the token remains valid after it expires, but not after it is
-	// withdrawn.
+	// lasting is the token with which the call has passed its access check; nil for none. For this
+	// call, the token remains valid after it expires, but not after it is withdrawn.
 	lasting *token.Token
 	// audited holds the call's audit record; nil if the call is not audited.
 	audited *auditedCall
@@ -56,7 +55,7 @@ func (g *Guard) CredentialOf(a CallInfo) Credential {
 	call, _ := a.(*rpc.Call)
 	if call != nil {
 		if known := cachedAuthIn(call.UserData()); known != nil {
-			return Credential{cached: known, token: known.text}
+			return Credential{cached: known, token: known.text, lasting: known.token}
 		}
 	}
 	c := Credential{}
@@ -157,6 +156,12 @@ type cachedAuth struct {
 	subject auth.Subject
 }
 
+// holdsIn reports whether the token was validated in v, and was not withdrawn since. The removal of a signing
+// key does not change the view. c may be nil.
+func (c *cachedAuth) holdsIn(v *auth.View) bool {
+	return c != nil && c.view == v.ID() && !c.token.Withdrawn()
+}
+
 // NewConnState returns the state of a new connection, for rpc.Options.NewState.
 func NewConnState(*rpc.Conn) any { return &connState{} }
 
@@ -183,7 +188,7 @@ func (g *Guard) subjectOf(v *auth.View, c Credential, caughtUp bool) (auth.Subje
 
 // validateToken validates the token of a credential, like subjectOf.
 func (g *Guard) validateToken(v *auth.View, c Credential, caughtUp bool) (*cachedAuth, error) {
-	if c.cached != nil && c.cached.view == v.ID() {
+	if c.cached.holdsIn(v) {
 		return c.cached, nil // it was valid when the call arrived
 	}
 	now := c.now
@@ -253,13 +258,13 @@ func (g *Guard) Permissions(v *machine.View, c Credential) (machine.Rights, erro
 }
 
 // cachedAuthOf returns the token that the access check has validated for this call, or for an
-// earlier one with the same headers. It returns nil unless the token was validated in v.
+// earlier one with the same headers. It returns nil unless that result holds in v.
 func cachedAuthOf(call *rpc.Call, v *auth.View) *cachedAuth {
 	mark := call.UserData()
 	if mark == nil {
 		mark = call.HeaderCache()
 	}
-	if known := cachedAuthIn(mark); known != nil && known.view == v.ID() {
+	if known := cachedAuthIn(mark); known.holdsIn(v) {
 		return known
 	}
 	return nil

@@ -49,12 +49,19 @@ func (s *Service) admit(c *rpc.Call, fits func(*mvcc.View, *mvcc.Room) bool) (re
 // already, admitLater calls again() directly, without the check.
 func (s *Service) admitLater(c *rpc.Call, e replyEstimate, check func() error, again func()) {
 	c.KeepPayload()
-	job := func() {
-		if err := check(); err != nil {
+	var proceed func(caughtUp bool)
+	proceed = func(caughtUp bool) {
+		switch err := check(); {
+		case s.access.MaybeStale(err, caughtUp):
+			s.afterBarrier(c, func() { proceed(true) })
+		case err != nil:
 			c.FailStatus(status.Convert(toStatus(err)))
-			return
+		default:
+			again()
 		}
-		again()
+	}
+	job := func() {
+		proceed(false)
 		s.Kick()
 	}
 	switch {
@@ -67,9 +74,13 @@ func (s *Service) admitLater(c *rpc.Call, e replyEstimate, check func() error, a
 }
 
 // checkAnswer refuses a transaction if its answer would be too large to be sent, or to be
-// sorted in memory. It walks the index, and may read the disk for comparisons.
+// sorted in memory. It walks the index, and may read the disk for comparisons. Its result depends on
+// the data, so it first checks the permissions in the same view.
 func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 	return s.inView(func(v *machine.View) error {
+		if err := s.mayTxn(v, c, r); err != nil {
+			return err
+		}
 		ops, err := machine.Chosen(v.Keys, r)
 		if err != nil {
 			return err

@@ -348,19 +348,25 @@ func (s *Service) checkTxnAnswer(c *rpc.Call) error {
 	return s.checkAnswer(c, r)
 }
 
+// mayTxn returns the reason to deny a transaction in a view, or nil.
+func (s *Service) mayTxn(v *machine.View, c *rpc.Call, r *etcdserverpb.TxnRequest) error {
+	if !v.Auth.Enabled {
+		return nil
+	}
+	by, err := s.access.PermissionsInView(v, c)
+	if err != nil {
+		return err
+	}
+	return by.Txn(r)
+}
+
 // answerTxn answers a read-only transaction on a worker. If turn is set, the call has its turn in
 // s.answers, and may send a large answer in pieces.
 func (s *Service) answerTxn(c *rpc.Call, r *etcdserverpb.TxnRequest, turn bool) {
 	ranges, size, waits := 0, 0, false
 	err := s.inView(func(view *machine.View) error {
-		if view.Auth.Enabled {
-			by, err := s.access.PermissionsInView(view, c)
-			if err == nil {
-				err = by.Txn(r)
-			}
-			if err != nil {
-				return err
-			}
+		if err := s.mayTxn(view, c, r); err != nil {
+			return err
 		}
 		res, err := machine.ReadTxn(view.Keys, r, listBudget)
 		if err != nil {

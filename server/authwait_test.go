@@ -1,0 +1,90 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	pb "etcd.alt/api/etcdserverpb"
+)
+
+// send sends a request of the service KV, and returns when the member has checked its access. result waits for the answer.
+func (s somebody) send(method string, request, response any) (result func() error) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	s.t.Cleanup(cancel)
+	call := s.open(ctx, "/etcdserverpb.KV/"+method)
+	require.NoError(s.t, call.SendMsg(request))
+	require.NoError(s.t, call.CloseSend())
+	_, err := s.get("little") // a connection handles its requests in order
+	require.NoError(s.t, err)
+	return func() error { return call.RecvMsg(response) }
+}
+
+// occupyWorkers writes the key "large", and stops all workers of the member. Calls that need a worker, such as those that
+// read this key, wait until release is called.
+func occupyWorkers(c *island, root somebody) (release func()) {
+	require.NoError(c.t, root.put("large", strings.Repeat("x", 1<<20)))
+	released := make(chan struct{})
+	release = sync.OnceFunc(func() { close(released) })
+	c.t.Cleanup(release)
+	c.admitted.Store(new(func() {
+		if bytes.Contains(debug.Stack(), []byte("routineWork")) {
+			<-released
+		}
+	}))
+	root.conn = dial(c.t, c.members[0])
+	put := &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("other"), Value: make([]byte, 65<<10)}}
+	for range 4 * (runtime.GOMAXPROCS(0) + runtime.NumCPU()) { // a worker proposes a transaction of this size
+		root.send("Txn", &pb.TxnRequest{Success: []*pb.RequestOp{{Request: put}}}, &pb.TxnResponse{})
+	}
+	return release
+}
+
+func TestWaitingCall_EndsWhenTheSigningKeyIsRemoved(t *testing.T) {
+	c, alice, root := aliceAndRoot(t, "jwt")
+	release := occupyWorkers(c, root)
+	read := alice.send("Range", &pb.RangeRequest{Key: []byte("l"), RangeEnd: []byte("m")}, &pb.RangeResponse{})
+	write := alice.send("Put", &pb.PutRequest{Key: []byte("large"), PrevKv: true}, &pb.PutResponse{})
+	c.writeKeys()
+	require.Eventually(t, func() bool { _, err := root.get("k"); return err != nil }, time.Minute, 10*time.Millisecond)
+	release()
+	require.EqualError(t, read(), invalidToken)
+	require.EqualError(t, write(), invalidToken)
+}
+
+func TestWaitingCall_OutlivesItsTokenWhenOtherUsersChange(t *testing.T) {
+	c, alice, root := aliceAndRoot(t, "jwt")
+	release := occupyWorkers(c, root)
+	read := alice.send("Range", &pb.RangeRequest{Key: []byte("l"), RangeEnd: []byte("m")}, &pb.RangeResponse{})
+	root.addRole("another")
+	c.later.Add(int64(time.Hour))
+	release()
+	require.NoError(t, read())
+}
+
+// The answer of one branch is too large. If a revoked user got that error, it would show the result of the comparison.
+func TestWaitingCall_ComparesNothingWithoutPermission(t *testing.T) {
+	c, alice, root := aliceAndRoot(t, "simple")
+	txn := &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: []byte("later"), Target: pb.Compare_VERSION, Result: pb.Compare_GREATER}},
+		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("l")}}}},
+	}
+	for range 100 {
+		sorted := &pb.RangeRequest{Key: []byte("l"), RangeEnd: []byte("m"), SortTarget: pb.RangeRequest_VALUE}
+		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: sorted}})
+	}
+	release := occupyWorkers(c, root)
+	write := alice.send("Txn", txn, &pb.TxnResponse{})
+	must[pb.AuthUserRevokeRoleResponse](root, "Auth/UserRevokeRole", &pb.AuthUserRevokeRoleRequest{Name: "alice", Role: "r"})
+	require.NoError(t, root.put("later", "secret"))
+	release()
+	require.EqualError(t, write(), permissionDenied)
+}
