@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// snapshotBlob is the maximum number of file bytes in one message.
-	snapshotBlob = 32 << 10
+	// snapshotBlob is the maximum number of file bytes in one message. With its other fields, a message
+	// has at most 32 KiB: for each larger one, clients with grpc-go clear a buffer of 1 MiB.
+	snapshotBlob = 32<<10 - 64
 	// maxSnapshots limits the snapshots that are sent at the same time; other calls wait. Each
 	// pins files that the store would otherwise delete.
 	maxSnapshots = 4
