@@ -14,6 +14,8 @@ type batch struct {
 	streams  []*Stream // the streams of the watchers; CatchUp does not use it
 	arena    []byte    // the encoded events
 	out      []byte    // the encoded responses; only CatchUp uses it
+	// incomplete means that some wanted events lack their previous record.
+	incomplete bool
 }
 
 // event is an encoded event, with and without the previous record.
@@ -31,7 +33,7 @@ type match struct{ event, next int32 }
 const keepArena = 1 << 20
 
 func (b *batch) reset(number uint64) {
-	b.number = number
+	b.number, b.incomplete = number, false
 	clear(b.events)
 	clear(b.watchers)
 	clear(b.streams)

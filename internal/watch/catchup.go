@@ -3,6 +3,7 @@ package watch
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/mvcc"
@@ -27,11 +28,10 @@ const (
 
 // finding is a slice of the history for some lagging watchers.
 type finding struct {
-	batch  *batch     // set only while CatchUp runs
-	joined uint64     // the value of Stream.joined when index was built
-	list   []*watcher // the watchers in index
-	index  *index
-	bytes  int // size of the records of the events found so far
+	batch *batch     // set only while CatchUp runs
+	list  []*watcher // the watchers in index
+	index *index
+	bytes int // size of the records of the events found so far, with the previous ones
 
 	view *mvcc.View
 	from int64
@@ -111,7 +111,7 @@ func (s *Stream) plan() (f *finding, more bool) {
 	if s.share > 0 {
 		n = min(n, s.share)
 	}
-	served, rest := s.lagging[:n], s.lagging[n:]
+	served := s.lagging[:n]
 	kept, full := served[:0], false
 	for _, w := range served {
 		switch {
@@ -128,48 +128,53 @@ func (s *Stream) plan() (f *finding, more bool) {
 		case w.next > h.mu.ahead:
 			w.live = true
 			h.mu.slow--
-			s.joined++
 			continue
 		}
 		kept = append(kept, w)
 	}
-	clear(served[len(kept):])
-	if s.lagging = kept; len(rest) > 0 { // the watchers in rest are served first next time
-		kept = append([]*watcher(nil), kept...)
-		clear(served)
-		s.lagging = append(rest, kept...)
-	}
+	gone := n - len(kept)
+	copy(served[gone:], kept)
+	clear(served[:gone])
+	s.lagging = s.lagging[gone:]
+	kept = s.lagging[:len(kept)]
 	switch {
 	case full:
 		return nil, true
 	case len(s.lagging) == 0:
-		s.lagging, s.left, s.found, s.behind, s.share = nil, 0, nil, false, 0
+		s.lagging, s.left, s.found, s.behind, s.share, s.turns = nil, 0, nil, false, 0, 0
 		s.answerLocked()
 		return nil, false
 	case len(kept) == 0:
+		s.turns = 0
+		return nil, true
+	case s.turns >= mostTurns && len(kept) < len(s.lagging): // the other watchers are next
+		s.lagging, s.turns = append(s.lagging[len(kept):], kept...), 0
+		clear(kept)
 		return nil, true
 	}
-	return s.findingLocked(view, kept, len(rest) == 0), false
+	s.turns++
+	return s.findingLocked(view, kept), false
 }
+
+// mostTurns is how many slices in a row serve the same watchers while others lag. A watcher becomes live only
+// if nothing was written between a slice and the next plan. Under steady writes, that needs slices that
+// follow each other closely.
+const mostTurns = 16
 
 // mostServed limits the watchers of a stream that one slice serves. Serving more would keep the hub
 // locked for too long.
 const mostServed = 8192
 
-// findingLocked prepares a slice for lagging watchers. If all is set, served has every lagging
-// watcher of the stream, and the index of the previous slice may be reused.
-func (s *Stream) findingLocked(view *mvcc.View, served []*watcher, all bool) *finding {
+// findingLocked prepares a slice for lagging watchers. If the previous slice had the same ones, it keeps their index.
+func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {
 	h := s.h
 	if s.found == nil {
 		s.found = &finding{}
 	}
 	f := s.found
 	// Cancelled watchers must leave the list, or their events would count against the limits of the slice.
-	if !all || f.index == nil || f.joined != s.joined || len(f.list) != len(served) {
-		f.list, f.index, f.joined = append([]*watcher(nil), served...), nil, 0
-		if all {
-			f.joined = s.joined
-		}
+	if !slices.Equal(f.list, served) {
+		f.list, f.index = slices.Clone(served), nil
 	}
 	f.view, f.from, f.bytes = view, 0, 0
 	for _, w := range f.list {
@@ -266,6 +271,7 @@ func (f *finding) complete(c *mvcc.Change, event bool) (err error) {
 		f.batch.complete(at, c, nil)
 	} else if wanted {
 		f.batch.complete(at, c, p.before)
+		f.bytes += len(p.before)
 	}
 	return nil
 }

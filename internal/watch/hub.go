@@ -294,6 +294,9 @@ func (h *Hub) completeLocked() bool {
 			h.mu.Unlock()
 			defer h.mu.Lock()
 		}
+		if b.incomplete = len(b.arena) > completeBytes; b.incomplete {
+			break
+		}
 		prev, err := view.Previous(e.change)
 		if err != nil {
 			return false // CatchUp will meet the same error
@@ -311,13 +314,16 @@ const (
 	chunkBytes = 16 << 10
 	// liveBytes is the largest response that is encoded under the lock.
 	liveBytes = 256 << 10
+	// completeBytes is the size of a batch at which no more previous records are read for it. Deletions are small,
+	// but their previous records may be large.
+	completeBytes = 4 << 20
 	// flushBytes is how many bytes are offered before the streams are flushed. Streams may share a connection. If
 	// more were offered between flushes, that connection would have to queue copies of the responses.
 	flushBytes = 48 << 10
 )
 
 // deliverLocked offers a stream the responses of its watchers in the batch. It returns false if
-// the stream has no room, or if a response exceeds liveBytes. Each watcher that has received
+// the stream has no room, or if a response exceeds liveBytes or lacks previous records. Each watcher that has received
 // its events continues at revision to+1.
 func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 	b, header := &h.batch, s.sink.Header()
@@ -343,7 +349,7 @@ func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 			continue // cancelled since it was found
 		}
 		size := b.size(w)
-		if size > liveBytes {
+		if size > liveBytes || w.prev && b.incomplete {
 			offer(i)
 			return false
 		}
@@ -366,26 +372,24 @@ func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 // interval. The parameter now is the time since an arbitrary fixed moment. The function jitter
 // returns a random delay for the next response of a stream.
 func (h *Hub) Tick(now, interval time.Duration, jitter func(most time.Duration) time.Duration) {
-	var flushes []*Stream
+	var due []*Stream
 	h.mu.Lock()
-	if h.mu.ahead != h.mu.position {
-		h.mu.Unlock()
-		return // Step is delivering; the next tick is early enough
-	}
 	for _, s := range h.mu.notified.list {
 		if s.due == 0 {
 			s.due = now + interval + jitter(interval/10)
 		}
-		if now < s.due {
-			continue
-		}
-		s.due = now + interval + jitter(interval/10)
-		if s.notifyLocked() {
-			flushes = append(flushes, s)
+		if now >= s.due {
+			due = append(due, s)
 		}
 	}
 	h.mu.Unlock()
-	for _, s := range flushes {
+	for _, s := range due { // the hub is locked for one stream at a time
+		h.mu.Lock()
+		// While Step is delivering, the next tick is early enough.
+		if h.mu.ahead == h.mu.position && !s.closed && s.notifyLocked() {
+			s.due = now + interval + jitter(interval/10)
+		}
+		h.mu.Unlock()
 		s.sink.Flush()
 	}
 }

@@ -45,7 +45,6 @@ type Stream struct {
 
 	lagging []*watcher // watchers that lag; some may be dead
 	left    int        // about how many of them are dead
-	joined  uint64     // changes whenever a watcher begins or ceases to lag
 	behind  bool       // the stream is in the backlog, in CatchUp, or waits for room
 
 	asked     bool // the client waits for a progress response
@@ -53,6 +52,7 @@ type Stream struct {
 	ahead     int64         // a watcher's future start revision, which delays the progress response
 	notifiers int           // watchers that want regular progress responses
 	due       time.Duration // time of the next regular progress response
+	notified  int           // while responses are due, the index in all at which they continue
 
 	batch   uint64 // the last batch with events for this stream
 	touched []*watcher
@@ -60,6 +60,7 @@ type Stream struct {
 	// The fields from here on belong to CatchUp, which never runs concurrently for one stream.
 	found *finding
 	share int
+	turns int // slices for the watchers at the front of lagging
 }
 
 // Open opens a stream. The parameter fragment is the size in bytes at which responses are split,
@@ -261,7 +262,7 @@ func (s *Stream) endLocked(w *watcher) {
 	if w.notify {
 		if s.notifiers--; s.notifiers == 0 {
 			h.mu.notified.remove(s)
-			s.due = 0
+			s.due, s.notified = 0, 0
 		}
 	}
 }
@@ -332,7 +333,6 @@ func (s *Stream) lagLocked() {
 
 // scheduleLocked puts the stream into the backlog if watchers lag.
 func (s *Stream) scheduleLocked() {
-	s.joined++
 	if !s.behind && len(s.lagging) > 0 {
 		s.behind = true
 		s.h.lagging.push(s)
@@ -370,21 +370,22 @@ func (s *Stream) answerLocked() bool {
 	return living
 }
 
-// notifyLocked sends progress responses to the watchers that want them regularly.
-func (s *Stream) notifyLocked() (any bool) {
+// notifyLocked sends progress responses to the watchers that want them regularly. If the sink is full, it returns false,
+// and the next call continues with the remaining watchers.
+func (s *Stream) notifyLocked() (done bool) {
 	header, at := s.sink.Header(), s.h.mu.position
-	for _, w := range s.all {
-		switch {
+	for ; s.notified < len(s.all); s.notified++ {
+		switch w := s.all[s.notified]; {
 		case !w.notify || w.dead:
 		case w.told:
 			w.told = false
 		case w.live && w.next <= at+1:
 			c := control{id: w.id, revision: at}
 			if !s.sink.Offer(c.appendTo(nil, header), 1) {
-				return any
+				return false
 			}
-			any = true
 		}
 	}
-	return any
+	s.notified = 0
+	return true
 }
