@@ -127,6 +127,21 @@ func (r *Rights) May(right Right, key, end []byte) bool {
 	return reach(find(r.united(right), key), end)
 }
 
+// End returns a key after key, such that all keys between the two have the right, too. ends is false if all later
+// keys have it. May must allow key. The caller must not change the result.
+func (r *Rights) End(right Right, key []byte) (end []byte, ends bool) {
+	var s *span
+	switch {
+	case r.root:
+		return nil, false
+	case len(r.roles) > fewRoles:
+		s = find(r.united(right), key)
+	default:
+		s = r.farthest(right, key)
+	}
+	return s.end, !s.open
+}
+
 // reach reports whether a span, which may be nil, extends to the end of a range. end is as in View.Check.
 func reach(s *span, end []byte) bool {
 	switch {

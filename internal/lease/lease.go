@@ -2,7 +2,6 @@ package lease
 
 import (
 	"cmp"
-	"math"
 	"strings"
 
 	"github.com/tidwall/btree"
@@ -82,23 +81,17 @@ func eachKey(keys *btree.BTreeG[hanging], id int64, fn func(key string) bool) {
 	keys.Ascend(hanging{lease: id}, func(h hanging) bool { return h.lease == id && fn(h.key) })
 }
 
-// Ends returns the least and the greatest key of a lease, or "" if it has none.
-func (v *View) Ends(id int64) (least, greatest string) { return ends(v.keys, id) }
+// KeyFrom returns the least key of a lease that is not less than from. ok is false if there is none.
+func (v *View) KeyFrom(id int64, from string) (key string, ok bool) { return keyFrom(v.keys, id, from) }
 
-func ends(keys *btree.BTreeG[hanging], id int64) (least, greatest string) {
-	eachKey(keys, id, func(key string) bool { least = key; return false })
-	last := func(h hanging) bool {
-		if h.lease == id {
-			greatest = h.key
+func keyFrom(keys *btree.BTreeG[hanging], id int64, from string) (key string, ok bool) {
+	keys.Ascend(hanging{lease: id, key: from}, func(h hanging) bool {
+		if ok = h.lease == id; ok {
+			key = h.key
 		}
 		return false
-	}
-	if id < math.MaxInt64 {
-		keys.Descend(hanging{lease: id + 1}, last)
-	} else if h, ok := keys.Max(); ok {
-		last(h)
-	}
-	return least, greatest
+	})
+	return key, ok
 }
 
 // Change is a change of a lease.
@@ -147,8 +140,10 @@ func (s *State) Get(id int64) (Lease, bool) { return s.leases.Get(id) }
 // EachKey does the same as View.EachKey. fn must not change the State.
 func (s *State) EachKey(id int64, fn func(key string) bool) { eachKey(s.keys, id, fn) }
 
-// Ends does the same as View.Ends.
-func (s *State) Ends(id int64) (least, greatest string) { return ends(s.keys, id) }
+// KeyFrom does the same as View.KeyFrom.
+func (s *State) KeyFrom(id int64, from string) (key string, ok bool) {
+	return keyFrom(s.keys, id, from)
+}
 
 // Move moves a key from one lease to another; 0 means none. If the new lease does not exist,
 // the key is only removed from the old one. The key is copied.

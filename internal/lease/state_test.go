@@ -3,7 +3,6 @@ package lease
 import (
 	"fmt"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -35,10 +34,11 @@ func (n *naive) check(t *testing.T, v *View) {
 		}
 		require.Equal(t, want, v.Keys(l.ID))
 		require.Equal(t, min(len(want), 2), v.CountKeys(l.ID, 2))
-		least, greatest := v.Ends(l.ID)
-		want = append(want, "", "") // for a lease without keys
-		require.Equal(t, want[0], least)
-		require.Equal(t, want[max(len(want)-3, 0)], greatest)
+		var stepped []string
+		for key, ok := v.KeyFrom(l.ID, ""); ok; key, ok = v.KeyFrom(l.ID, key+"\x00") {
+			stepped = append(stepped, key)
+		}
+		require.Equal(t, want, stepped)
 		return true
 	})
 	require.True(t, slices.IsSorted(ids))
@@ -125,19 +125,6 @@ func (s *State) keysOf(id int64) (keys []string) {
 		return true
 	})
 	return keys
-}
-
-func TestEnds_OfTheGreatestID(t *testing.T) {
-	s := newState()
-	for _, id := range []int64{1, math.MaxInt64} {
-		s.leases.Set(id, Lease{ID: id})
-		s.Move("a", 0, id)
-		s.Move("b", 0, id)
-		least, greatest := s.Ends(id)
-		require.Equal(t, "ab", least+greatest)
-	}
-	least, greatest := s.Ends(math.MaxInt64 - 1)
-	require.Empty(t, least+greatest)
 }
 
 // A new View is made only after a change.

@@ -17,8 +17,7 @@ import (
 // Leases has the keys of leases. lease.View and lease.State implement it.
 type Leases interface {
 	Get(id int64) (lease.Lease, bool)
-	EachKey(id int64, fn func(key string) bool)
-	Ends(id int64) (least, greatest string)
+	KeyFrom(id int64, from string) (key string, ok bool)
 }
 
 // Rights checks the permissions of a subject.
@@ -143,11 +142,8 @@ func (by *Rights) Lease(right auth.Right, id int64) error {
 	if right == auth.Write && slices.Contains(by.leases, id) {
 		return nil
 	}
-	// Often one permission covers all keys.
-	if least, greatest := by.Leases.Ends(id); by.Keys(right, []byte(least), append([]byte(greatest), 0)) != nil {
-		if err := checkEachKey(*by, right, id); err != nil {
-			return err
-		}
+	if err := by.keysOfLease(right, id); err != nil {
+		return err
 	}
 	if right == auth.Write {
 		by.leases = append(by.leases, id)
@@ -155,13 +151,20 @@ func (by *Rights) Lease(right auth.Right, id int64) error {
 	return nil
 }
 
-// checkEachKey checks a right to each key of a lease. by is a copy, because the callback moves it to the heap.
-func checkEachKey(by Rights, right auth.Right, id int64) (err error) {
-	by.Leases.EachKey(id, func(key string) bool {
-		err = by.Keys(right, []byte(key), nil)
-		return err == nil
-	})
-	return err
+// keysOfLease checks a right to each key of a lease. It skips the keys that have the same permission as the one
+// before, so its time depends on the permissions of the user, not on the number of keys.
+func (by *Rights) keysOfLease(right auth.Right, id int64) error {
+	for key, ok := by.Leases.KeyFrom(id, ""); ok; {
+		if err := by.Keys(right, []byte(key), nil); err != nil {
+			return err
+		}
+		end, ends := by.Auth.Rights(by.Subject.User).End(right, []byte(key))
+		if !ends {
+			break
+		}
+		key, ok = by.Leases.KeyFrom(id, string(end))
+	}
+	return nil
 }
 
 // Txn checks a transaction. It needs the permission to read the compared keys, and the
