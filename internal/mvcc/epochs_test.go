@@ -21,7 +21,7 @@ func TestCount_AtPastRevisions(t *testing.T) {
 	u, err := Load(s, 1, 1<<20)
 	require.NoError(t, err)
 	u.epochs.kept = 6
-	walk := func(v *View, sp span, rev int64) int { return len(v.collect(sp, rev, 0)) }
+	walk := func(v *View, sp span, rev int64) int { return len(v.collect(sp, rev)) }
 	var old *View
 	for u.epochs.floor <= 1 {
 		for range 40 {

@@ -91,26 +91,30 @@ type hashing struct {
 	view     *View
 	revision int64
 	// A record at or below the compacted revision is hashed only if it is its key's live version at
-	// liveAt.
+	// liveAt. The first step sets it.
 	liveAt int64
+	begun  bool
 	next   store.Revision // the first record of the next step
 	sum    hash.Hash32
 	buf    []byte
 }
 
-// newHashing begins to hash the view at revision.
+// newHashing prepares to hash the view at revision. It takes no time: Publish calls it.
 func (v *View) newHashing(revision int64) *hashing {
-	h := &hashing{view: v, revision: revision, liveAt: revision, sum: crc32.New(castagnoli)}
-	h.sum.Write([]byte("key"))
-	if !v.anyLive(revision) {
-		// No key exists at revision, so hash the records that were live at the compacted revision.
-		h.liveAt = min(v.Compacted, revision)
-	}
-	return h
+	return &hashing{view: v, revision: revision, sum: crc32.New(castagnoli)}
 }
 
-// anyLive reports whether any key exists at revision. Publish calls it after a compaction, so it must be fast:
-// it walks the tree only if the epochs do not reach back to revision.
+// begin is the beginning of the first step.
+func (h *hashing) begin() {
+	h.begun, h.liveAt = true, h.revision
+	h.sum.Write([]byte("key"))
+	if !h.view.anyLive(h.revision) {
+		// No key exists at revision, so hash the records that were live at the compacted revision.
+		h.liveAt = min(h.view.Compacted, h.revision)
+	}
+}
+
+// anyLive reports whether any key exists at revision. It walks the tree if the epochs do not reach back to revision.
 func (v *View) anyLive(revision int64) bool {
 	if net, ok := v.epochs.since(span{ranged: true, open: true}, revision); ok {
 		return v.tree.len() > net
@@ -133,6 +137,9 @@ const (
 
 // step hashes up to n more records and reports whether there are no more.
 func (h *hashing) step(n int) (done bool, err error) {
+	if !h.begun {
+		h.begin()
+	}
 	end := store.Revision{Main: min(h.next.Main+hashWindow, h.revision+1)}
 	records := h.view.keyspace.store.Records(h.next, end)
 	defer records.Close()

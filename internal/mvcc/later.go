@@ -33,6 +33,18 @@ func (r *Room) take(n int64) bool {
 	return true
 }
 
+// seek returns the live version of a key at rev, or nil. It subtracts one visit for each newer version, and reports
+// whether the visits were enough: a key may have millions of versions.
+func (r *Room) seek(head *version, rev int64) (*version, bool) {
+	for ; head != nil && head.main > rev; head = head.older.Load() {
+		if r.Visits <= 0 {
+			return nil, false
+		}
+		r.Visits--
+	}
+	return head.liveAt(rev), true
+}
+
 // Fits reports whether the answer to a request fits into room. If it does, Fits subtracts its size from room.
 func (v *View) Fits(q *etcdserverpb.RangeRequest, room *Room) bool {
 	rev, left := v.Revision, *room
@@ -45,7 +57,7 @@ func (v *View) Fits(q *etcdserverpb.RangeRequest, room *Room) bool {
 	}
 	s := newSpan(q.Key, q.RangeEnd)
 	if !s.ranged {
-		if !left.take(sizeFor(q, s.lo, v.tree.get(s.lo).liveAt(rev))) {
+		if ver, ok := left.seek(v.tree.get(s.lo), rev); !ok || !left.take(sizeFor(q, s.lo, ver)) {
 			return false
 		}
 		*room = left
@@ -62,11 +74,11 @@ func (v *View) Fits(q *etcdserverpb.RangeRequest, room *Room) bool {
 		if !s.open && key >= s.hi {
 			return false
 		}
-		ver := head.liveAt(rev)
+		ver, ok := left.seek(head, rev)
 		if ver != nil {
 			most--
 		}
-		fits = left.take(sizeFor(q, key, ver))
+		fits = ok && left.take(sizeFor(q, key, ver))
 		return fits && most >= 0 // Range collects one key more than the limit
 	})
 	if fits {
@@ -122,7 +134,7 @@ func sizeFor(q *etcdserverpb.RangeRequest, key string, v *version) int64 {
 	return int64(v.size)
 }
 
-// Held returns about how many bytes the list of a request takes in memory while it is read. It
+// Held returns about how many bytes the list of a request takes in memory if it has no limit. It
 // is 0 if the request only counts, or neither sorts nor filters.
 func (v *View) Held(q *etcdserverpb.RangeRequest) int64 {
 	if q.CountOnly || natural(q) && q.SortTarget == etcdserverpb.RangeRequest_KEY {

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"math"
+	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -198,15 +199,11 @@ func (l *Listing) measure(budget int) error {
 		})
 	}
 	byValue := r.SortTarget == etcdserverpb.RangeRequest_VALUE
-	most := 0
-	if natural(r) && r.Limit > 0 {
-		most = int(min(r.Limit, 1<<31)) + 1
-	}
-	l.list = v.collect(l.span, l.revision, most)
-	if len(l.list)*foundBytes > budget {
+	collected := min(l.Count, mostCandidates(r))
+	if collected > int64(budget/foundBytes) {
 		return errs.TooManyRequests
 	}
-	l.list = filter(l.list, r)
+	l.list = v.candidates(l.span, l.revision, r)
 	if byValue {
 		for _, f := range l.list {
 			budget -= int(f.version.size)
@@ -221,6 +218,9 @@ func (l *Listing) measure(budget int) error {
 	order(l.list, r)
 	if r.Limit > 0 && int64(len(l.list)) > r.Limit {
 		l.list, l.More = l.list[:r.Limit], true
+	}
+	if int64(len(l.list)) < collected {
+		l.list = slices.Clone(l.list) // frees the keys and values that are not selected
 	}
 	if r.KeysOnly {
 		stripValues(l.list, byValue)
@@ -250,7 +250,7 @@ func (l *Listing) sizeOf(f found) int {
 // walk calls fn for the selected keys, in key order.
 func (l *Listing) walk(fn func(found) error) error {
 	if !l.span.ranged {
-		for _, f := range l.view.collect(l.span, l.revision, 0) {
+		for _, f := range l.view.collect(l.span, l.revision) {
 			return fn(f)
 		}
 		return nil

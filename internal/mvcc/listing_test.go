@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/api/errs"
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/test/sim/disk"
 )
 
@@ -132,4 +135,53 @@ func TestListing_WaitsForATurn(t *testing.T) {
 	<-view.keyspace.turns
 	require.NoError(t, <-ended)
 	require.Equal(t, 1, turned)
+}
+
+// viewOfKeys returns a view with n keys. Their values have 100 bytes, and are not cached.
+func viewOfKeys(t *testing.T, n int) *View {
+	s := open(t, disk.New())
+	t.Cleanup(func() { s.Close() })
+	u, err := Load(s, 1, 1)
+	require.NoError(t, err)
+	for i := range n {
+		u.Put(fmt.Appendf(nil, "%06d", i), make([]byte, 100), 0)
+		u.End()
+	}
+	return commit(t, s, u)
+}
+
+// The ranges of a transaction share one budget, which counts only the selected keys.
+func TestList_KeepsOnlyTheSelectedKeys(t *testing.T) {
+	const keys, lists = 10_000, 32
+	view := viewOfKeys(t, keys)
+	for name, narrow := range map[string]func(*etcdserverpb.RangeRequest){
+		"limit": func(r *etcdserverpb.RangeRequest) { r.SortOrder, r.Limit = etcdserverpb.RangeRequest_DESCEND, 1 },
+		"by value": func(r *etcdserverpb.RangeRequest) {
+			r.SortOrder, r.SortTarget, r.Limit = etcdserverpb.RangeRequest_ASCEND, etcdserverpb.RangeRequest_VALUE, 1
+		},
+		"filter": func(r *etcdserverpb.RangeRequest) { r.MinModRevision = view.Revision + 1 },
+	} {
+		r := everything(0)
+		narrow(r)
+		before := heap()
+		var kept [lists]*Listing
+		for i := range kept {
+			var err error
+			kept[i], err = view.List(r, 1<<30)
+			require.NoError(t, err)
+		}
+		require.Less(t, heap()-before, float64(lists*keys*foundBytes/4), name)
+		runtime.KeepAlive(kept)
+	}
+}
+
+func TestList_ChecksTheBudgetBeforeItCollects(t *testing.T) {
+	const keys = 10_000
+	view, r := viewOfKeys(t, keys), everything(0)
+	r.SortOrder = etcdserverpb.RangeRequest_DESCEND
+	_, err := view.List(r, keys*foundBytes)
+	require.NoError(t, err)
+	allocations := testing.AllocsPerRun(10, func() { _, err = view.List(r, keys*foundBytes-1) })
+	require.ErrorIs(t, err, errs.TooManyRequests)
+	require.Less(t, allocations, 5.0)
 }

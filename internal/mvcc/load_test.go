@@ -131,7 +131,7 @@ func TestLoad_LongHistory(t *testing.T) {
 	for _, rev := range []int64{2, loadPiece - 1, loadPiece, u.Revision()} {
 		var a, b []State
 		for list, v := range map[*[]State]*View{&a: written, &b: loaded} {
-			for _, f := range v.collect(newSpan([]byte{0}, []byte{0}), rev, 0) {
+			for _, f := range v.collect(newSpan([]byte{0}, []byte{0}), rev) {
 				*list = append(*list, State{Create: f.version.create, Mod: f.version.main, Version: f.version.count, Lease: f.version.lease()})
 			}
 		}

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"etcd.alt/internal/store"
 )
@@ -115,10 +116,10 @@ func (u *Update) Publish() *View {
 			u.keyspace.cache.admit(c.version)
 		}
 	}
-	clear(u.published)
 	if cap(u.published) > mostSpareChanges {
 		u.published = nil
 	}
+	clear(u.published)
 	u.changes, u.published = u.published[:0], u.changes
 	t := u.keyspace.writer.publish(u.revision)
 	u.expectHashes(t)
@@ -205,12 +206,13 @@ func (u *Update) hang(key string, v, old *version) {
 // their records, too.
 func (u *Update) DeleteRange(key, end []byte, room *Room) (deleted int64, records Records, err error) {
 	now := u.Now()
-	list := now.collect(newSpan(key, end), now.Revision, 0)
+	list := now.collect(newSpan(key, end), now.Revision)
 	if room != nil {
 		if records, err = u.records(list, room); err != nil {
 			return 0, Records{}, err
 		}
 	}
+	u.changes = slices.Grow(u.changes, len(list))
 	for _, f := range list {
 		u.delete(f.key, f.version)
 	}

@@ -1,11 +1,8 @@
 package mvcc
 
 import (
-	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"unsafe"
 
 	"etcd.alt/api/errs"
@@ -100,6 +97,12 @@ func (v *View) RangeCached(r *etcdserverpb.RangeRequest, s *Scratch) (Result, bo
 	if len(r.RangeEnd) > 0 && !v.small(r) {
 		return Result{}, false, nil
 	}
+	if len(r.RangeEnd) == 0 && r.Revision > 0 {
+		room := Room{Visits: maxInlineVisits}
+		if _, ok := room.seek(v.tree.get(view(r.Key)), r.Revision); !ok {
+			return Result{}, false, nil
+		}
+	}
 	res, ok, err := v.read(r, func(ver *version) ([]byte, error) { return v.keyspace.atOnce(ver, s), nil })
 	if err := v.fresh(r.Revision); err != nil {
 		return Result{}, true, err
@@ -148,7 +151,7 @@ func (v *View) small(r *etcdserverpb.RangeRequest) bool {
 }
 
 // Limits for answers on the goroutine of a connection: live keys, bytes of their records, and
-// visited entries of the index, including deleted keys.
+// visited entries of the index, including deleted keys and newer versions.
 const (
 	maxInlineKeys   = 16
 	maxInlineBytes  = 64 << 10
@@ -194,11 +197,14 @@ func (s State) Record() ([]byte, error) { return s.keyspace.load(s.version) }
 // Each calls fn for the state of each live key of a range, in key order, until
 // fn returns false or an error.
 func (v *View) Each(key, end []byte, fn func(State) (bool, error)) error {
-	for _, f := range v.collect(newSpan(key, end), v.Revision, 0) {
-		s := State{Create: f.version.create, Mod: f.version.main, Version: f.version.count, Lease: f.version.lease(), version: f.version, keyspace: v.keyspace}
-		if more, err := fn(s); err != nil || !more {
-			return errors.Join(v.fresh(0), err)
-		}
+	var err error
+	v.eachLive(newSpan(key, end), v.Revision, func(f found) (more bool) {
+		ver := f.version
+		more, err = fn(State{Create: ver.create, Mod: ver.main, Version: ver.count, Lease: ver.lease(), version: ver, keyspace: v.keyspace})
+		return more && err == nil
+	})
+	if err != nil {
+		return errors.Join(v.fresh(0), err)
 	}
 	return v.fresh(0)
 }
@@ -247,18 +253,12 @@ func (v *View) read(r *etcdserverpb.RangeRequest, load loader) (Result, bool, er
 		res.Count = int64(v.count(span, rev))
 		return res, true, nil
 	}
-	// Without a sort order or a filter, limit+1 keys are enough. Otherwise all keys are needed.
-	most := 0
-	if natural(r) && r.Limit > 0 {
-		most = int(min(r.Limit, 1<<31)) + 1
-	}
-	list := v.collect(span, rev, most)
-	if most > 0 && len(list) == most {
-		res.Count = int64(v.count(span, rev))
-	} else {
+	list := v.candidates(span, rev, r)
+	if natural(r) && (r.Limit <= 0 || int64(len(list)) <= r.Limit) {
 		res.Count = int64(len(list))
+	} else {
+		res.Count = int64(v.count(span, rev))
 	}
-	list = filter(list, r)
 	byValue := r.SortTarget == etcdserverpb.RangeRequest_VALUE
 	if byValue {
 		if ok, err := fill(list, load); !ok || err != nil {
@@ -304,33 +304,11 @@ func (v *View) readOne(r *etcdserverpb.RangeRequest, rev int64, load loader) (Re
 	return Result{KVs: [][]byte{list[0].kv}, Count: 1}, true, nil
 }
 
-// collect returns the live keys of span at rev, in key order. most limits their number; 0 means no
-// limit.
-func (v *View) collect(s span, rev int64, most int) []found {
-	if !s.ranged {
-		if ver := v.at(v.tree.get(s.lo), rev); ver != nil {
-			return []found{{key: s.lo, version: ver}}
-		}
-		return nil
-	}
-	var list []found
-	v.tree.ascend(s.lo, func(key string, head *version) bool {
-		if !s.open && key >= s.hi {
-			return false
-		}
-		if ver := v.at(head, rev); ver != nil {
-			list = append(list, found{key: key, version: ver})
-		}
-		return most == 0 || len(list) < most
-	})
-	return list
-}
-
 // count returns the number of live keys of span at rev. It uses the sums of the tree, corrected
 // by the changes since rev, or a walk if rev is too old.
 func (v *View) count(s span, rev int64) int {
 	if !s.ranged {
-		return len(v.collect(s, rev, 0))
+		return len(v.collect(s, rev))
 	}
 	if rev == v.tree.revision {
 		return v.tree.count(s)
@@ -396,48 +374,6 @@ func checkSort(r *etcdserverpb.RangeRequest) error {
 		return errs.InvalidSortOption
 	}
 	return nil
-}
-
-// filter removes versions outside the revision bounds of the request. A bound of 0 is ignored.
-func filter(list []found, r *etcdserverpb.RangeRequest) []found {
-	if !filtered(r) {
-		return list
-	}
-	return slices.DeleteFunc(list, func(f found) bool { return outside(r, f.version) })
-}
-
-// outside reports whether a version is outside the revision bounds of a request.
-func outside(r *etcdserverpb.RangeRequest, v *version) bool {
-	return (r.MinModRevision != 0 && v.main < r.MinModRevision) ||
-		(r.MaxModRevision != 0 && v.main > r.MaxModRevision) ||
-		(r.MinCreateRevision != 0 && v.create < r.MinCreateRevision) ||
-		(r.MaxCreateRevision != 0 && v.create > r.MaxCreateRevision)
-}
-
-// order sorts list as requested. The list is in key order, and equal elements stay in that
-// order.
-func order(list []found, r *etcdserverpb.RangeRequest) {
-	var by func(a, b found) int
-	switch r.SortTarget {
-	case etcdserverpb.RangeRequest_VERSION:
-		by = func(a, b found) int { return cmp.Compare(a.version.count, b.version.count) }
-	case etcdserverpb.RangeRequest_CREATE:
-		by = func(a, b found) int { return cmp.Compare(a.version.create, b.version.create) }
-	case etcdserverpb.RangeRequest_MOD:
-		by = func(a, b found) int { return cmp.Compare(a.version.main, b.version.main) }
-	case etcdserverpb.RangeRequest_VALUE:
-		by = func(a, b found) int { return bytes.Compare(Value(a.kv), Value(b.kv)) }
-	default:
-		if r.SortOrder == etcdserverpb.RangeRequest_DESCEND {
-			slices.Reverse(list)
-		}
-		return
-	}
-	if r.SortOrder == etcdserverpb.RangeRequest_DESCEND {
-		asc := by
-		by = func(a, b found) int { return asc(b, a) }
-	}
-	slices.SortStableFunc(list, by)
 }
 
 // span is the range of keys of a request.

@@ -1,0 +1,86 @@
+package mvcc
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/sim/disk"
+)
+
+// A sorted range with a limit is the beginning of the same range without one. It needs memory only for the limit.
+func TestList_WithALimitKeepsFewKeys(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1<<20, 1)
+	require.NoError(t, err)
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 300 {
+		for _, k := range random.Perm(400)[:4] { // keys with equal revisions
+			u.Put(fmt.Appendf(nil, "%03d", k), nil, 0)
+		}
+		u.End()
+	}
+	view := commit(t, s, u)
+	for range 500 {
+		r := everything(200 * random.Int64N(2))
+		r.SortOrder = etcdserverpb.RangeRequest_SortOrder(random.IntN(3))
+		r.SortTarget = etcdserverpb.RangeRequest_SortTarget(random.IntN(int(etcdserverpb.RangeRequest_VALUE)))
+		r.MinModRevision = 1 + random.Int64N(view.Revision)
+		all, err := view.Range(r)
+		require.NoError(t, err)
+
+		r.Limit = 1 + random.Int64N(20)
+		want := Result{KVs: all.KVs[:min(len(all.KVs), int(r.Limit))], Count: all.Count, More: len(all.KVs) > int(r.Limit)}
+		got, err := view.Range(r)
+		require.NoError(t, err)
+		require.Equal(t, want, got, "%v", r)
+
+		l, err := view.List(r, 50*foundBytes)
+		require.NoError(t, err)
+		got = Result{KVs: [][]byte{}, Count: l.Count, More: l.More}
+		require.NoError(t, l.Each(func(record []byte) error {
+			got.KVs = append(got.KVs, record)
+			return nil
+		}))
+		require.Equal(t, want, got, "%v", r)
+	}
+}
+
+// A comparison of a range is often decided by its first key.
+func TestEach_CopiesNoKeys(t *testing.T) {
+	view, visited := viewOfKeys(t, 10_000), 0
+	allocations := testing.AllocsPerRun(1, func() {
+		require.NoError(t, view.Each([]byte{0}, []byte{0}, func(State) (bool, error) { visited++; return false, nil }))
+	})
+	require.Equal(t, 2, visited, "AllocsPerRun has a run to warm up")
+	require.Less(t, allocations, 3.0)
+}
+
+// A read of an old version walks over all newer ones. That is no work for a connection or for the raft loop.
+func TestOldVersion_BehindManyIsNotReadAtOnce(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1<<20, 1)
+	require.NoError(t, err)
+	for range 2 * maxAppliedVisits {
+		u.Put([]byte("k"), nil, 0)
+		u.End()
+	}
+	view := commit(t, s, u)
+	for revision, near := range map[int64]bool{2: false, view.Revision - 10: true} {
+		one := &etcdserverpb.RangeRequest{Key: []byte("k"), Revision: revision}
+		var scratch Scratch
+		_, atOnce, err := view.RangeCached(one, &scratch)
+		scratch.Release()
+		require.NoError(t, err)
+		require.Equal(t, near, atOnce)
+		for _, r := range []*etcdserverpb.RangeRequest{one, everything(revision)} {
+			room := NewRoom()
+			require.Equal(t, near, view.Fits(r, &room), "%v", r)
+		}
+	}
+}
