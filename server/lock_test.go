@@ -36,6 +36,26 @@ func grant(t *testing.T, conn *grpc.ClientConn, ttl int64) int64 {
 	return r.ID
 }
 
+// The first of many keys is looked up after the entry is applied, not by the raft loop.
+func TestLock_WithALongQueue(t *testing.T) {
+	conn := dial(t, start(t, testConfig(t)))
+	lock := &lockpb.LockRequest{Name: []byte("l"), Lease: grant(t, conn, 600)}
+	first, err := invoke[lockpb.LockResponse](t, conn, "/v3lockpb.Lock/Lock", lock)
+	require.NoError(t, err)
+	for i := range 8 {
+		txn := &etcdserverpb.TxnRequest{}
+		for j := range 100 {
+			put := &etcdserverpb.PutRequest{Key: fmt.Appendf(nil, "l/%d-%d", i, j)}
+			txn.Success = append(txn.Success, &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		_, err := call[etcdserverpb.TxnResponse](t, conn, "KV/Txn", txn)
+		require.NoError(t, err)
+	}
+	again, err := invoke[lockpb.LockResponse](t, conn, "/v3lockpb.Lock/Lock", lock)
+	require.NoError(t, err)
+	require.Equal(t, first.Key, again.Key)
+}
+
 func TestLock(t *testing.T) {
 	conn := dial(t, start(t, testConfig(t)))
 	one, two := grant(t, conn, 60), grant(t, conn, 60)

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"etcd.alt/internal/access"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/machine"
+	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/recipe"
 	"etcd.alt/internal/rpc"
 	"etcd.alt/internal/watch"
@@ -137,36 +139,43 @@ func (k localKV) propose(ctx context.Context, by auth.Subject, r *etcdserverpb.T
 	if err != nil {
 		return nil, err
 	}
-	done := make(wholeResult, 1)
-	if err := k.s.c.Replica.Propose(id, data, done); err != nil {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // releases the records
+	call := &localCall{ctx: ctx, done: make(chan error, 1)}
+	if err := k.s.c.Replica.Propose(id, data, call); err != nil {
 		return nil, err
 	}
 	k.s.Kick()
 	select {
-	case a := <-done:
-		return a.result, a.err
+	case err = <-call.done:
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-}
-
-// wholeResult is a replica.Caller for transactions that read few records.
-type wholeResult chan struct {
-	result *machine.Result
-	err    error
-}
-
-// Done implements replica.Caller. It reads the records that were not read when the entry was
-// applied. At this point no compaction can have deleted them.
-func (w wholeResult) Done(result any, err error) {
-	r, _ := result.(*machine.Result) // nil if err is set
-	if r != nil {
-		err = r.Load()
+	if err == nil {
+		err = cmp.Or(call.result.Load(), context.Cause(ctx)) // after the end of ctx, records may be missing
 	}
-	w <- struct {
-		result *machine.Result
-		err    error
-	}{r, err}
+	if err != nil {
+		return nil, err
+	}
+	return call.result, nil
+}
+
+// localCall is the replica.Caller of a transaction of a localKV.
+type localCall struct {
+	ctx    context.Context
+	result *machine.Result // valid when done has delivered nil
+	done   chan error
+}
+
+// Done implements replica.Caller. If records were not read when the entry was applied, Done keeps them until ctx
+// ends. Reading them here would delay the next entries.
+func (c *localCall) Done(result any, err error) {
+	if c.result, _ = result.(*machine.Result); c.result != nil {
+		if listings := c.result.Listings(); len(listings) > 0 {
+			context.AfterFunc(c.ctx, mvcc.Hold(listings))
+		}
+	}
+	c.done <- err
 }
 
 // Watch implements recipe.KV.
