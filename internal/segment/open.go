@@ -48,6 +48,10 @@ func (l *Log) Open(newest func(before int64) (Revision, bool, error)) error {
 	return l.clean(nil)
 }
 
+// IsUnfinished reports whether a file name belongs to a segment that a Rewrite or an Adopt has not finished. Such a file may be
+// deleted while no log is open in its directory.
+func IsUnfinished(name string) bool { return strings.HasSuffix(name, Suffix+unfinishedSuffix) }
+
 // opener selects the segments that are in use.
 type opener struct {
 	log    *Log
@@ -59,7 +63,7 @@ type opener struct {
 func (o *opener) open(names []string) error {
 	l := o.log
 	for _, name := range names {
-		if strings.HasSuffix(name, Suffix+unfinishedSuffix) {
+		if IsUnfinished(name) {
 			l.waste.add(l.path(name))
 			continue
 		}

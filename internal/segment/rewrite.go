@@ -75,11 +75,31 @@ func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error
 	if !l.counted.Load() {
 		return false, nil
 	}
-	return l.rewrite(needed, rest, func(parts []part) (window, bool) { return sparsest(parts, l.full(parts), l.room()) })
+	if err := l.sealSparse(); err != nil {
+		return false, err
+	}
+	return l.rewrite(needed, rest, func(parts []part) (window, bool) { return sparsest(parts, l.full(parts), l.Room()) })
 }
 
-// room returns how many bytes a Rewrite may write. An eighth of the free space is left to the engine and the raft log.
-func (l *Log) room() int64 {
+// sealSparse seals the newest segment if most of it is garbage, and the disk is so full that this garbage matters. On a
+// small disk, that segment may never be filled.
+func (l *Log) sealSparse() error {
+	w := &l.writing
+	w.Lock()
+	defer w.Unlock()
+	if w.active == nil || w.err != nil {
+		return nil
+	}
+	live, room := max(w.file.live.Load(), 0), l.Room()
+	garbage, index := w.active.at-headerBytes-live, int64(entryBytes*len(w.active.entries)+footerBytes)
+	if garbage <= live || garbage < room/4 || room < live+2*index {
+		return nil
+	}
+	return l.sealNewest()
+}
+
+// Room returns how many bytes a Rewrite or an Adopt may write. An eighth of the free space is left to the engine and the raft log.
+func (l *Log) Room() int64 {
 	u, err := l.o.FS.GetDiskUsage(l.o.Dir)
 	if err != nil || u.TotalBytes == 0 {
 		return math.MaxInt64 // the file system does not report it

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"etcd.alt/internal/segment"
@@ -74,6 +76,24 @@ func (s *Store) flushRecords() error {
 		return nil
 	}
 	return s.records.Flush()
+}
+
+// removeUnfinished deletes the segments that a crash has left unfinished. They may have filled the disk, and the engine
+// needs space to open.
+func (s *Store) removeUnfinished() error {
+	names, _ := s.opts.FS.List(s.opts.Dir) // the directory may not exist yet; the engine reports other errors
+	names = slices.DeleteFunc(names, func(name string) bool { return !segment.IsUnfinished(name) })
+	if len(names) == 0 || s.opts.ReadOnly {
+		return nil
+	}
+	lock, err := pebble.LockDirectory(s.opts.Dir, s.opts.FS)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		err = errors.Join(err, s.opts.FS.Remove(s.opts.FS.PathJoin(s.opts.Dir, name)))
+	}
+	return errors.Join(err, lock.Close())
 }
 
 // openRecords opens the segments, and begins to move records of format 2 into them.
@@ -232,6 +252,7 @@ func (s *Store) adopt(rest func()) (more bool, err error) {
 		return false, nil
 	}
 	from = c.revision
+	room := s.records.Room()
 	err = s.records.Adopt(from.Main, func(add func(*segment.Record) error) (int64, error) {
 		var bytes int64
 		for last := int64(0); ; {
@@ -247,7 +268,9 @@ func (s *Store) adopt(rest func()) (more bool, err error) {
 				return 0, s.reader.cause(err)
 			}
 			last = c.revision.Main
-			bytes += int64(len(value))
+			if bytes += int64(len(value)); bytes > room { // a full disk would end the member
+				return 0, fmt.Errorf("%w: too little free space", segment.ErrNotReplaced)
+			}
 			if err := add(&segment.Record{Revision: c.revision, Tombstone: c.tombstone, Value: value}); err != nil {
 				return 0, err
 			}
@@ -272,7 +295,7 @@ func (s *Store) adopt(rest func()) (more bool, err error) {
 	if !more {
 		s.inEngine.Store(false)
 	}
-	return more, nil
+	return more, s.Flush() // the engine frees the space of the moved records only after a flush
 }
 
 func (s *Store) segmentBytes() int64 {

@@ -85,6 +85,9 @@ func (s *Store) open() error {
 	if err := s.checkManifest(); err != nil {
 		return err
 	}
+	if err := s.removeUnfinished(); err != nil {
+		return err
+	}
 	db, err := pebble.Open(s.opts.Dir, s.engineOptions())
 	if err != nil {
 		if s.torn != "" {

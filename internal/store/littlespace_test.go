@@ -1,0 +1,78 @@
+package store
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/internal/segment"
+	"etcd.alt/test/sim/disk"
+)
+
+// noisy writes records of 100,000 bytes that cannot be compressed, and flushes them.
+func noisy(t *testing.T, s *Store, records int64) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	for main := int64(1); main <= records; main++ {
+		put(t, s, main, noise(rng, 100_000))
+	}
+	require.NoError(t, s.Flush())
+}
+
+func TestFormat2_MoveDoesNotFillTheDisk(t *testing.T) {
+	fs := disk.New()
+	o := Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20, DisableAutomaticCompactions: true}
+	old := o
+	old.InEngine = true
+	s, err := Open(old)
+	require.NoError(t, err)
+	noisy(t, s, 100)
+	want := scan(t, s.Records(Revision{}, Revision{}))
+	require.NoError(t, s.Close())
+	s, err = Open(o)
+	require.NoError(t, err)
+	defer s.Close()
+
+	fs.SetCapacity(fs.Used() + 4<<20)
+	require.ErrorContains(t, s.tidy(), "too little free space")
+	fs.SetCapacity(fs.Used() + 16<<20)
+	require.NoError(t, s.tidy())
+	require.False(t, s.inEngine.Load())
+	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
+}
+
+// On a small disk, all records may be in the segment that is being written.
+func TestTidy_FreesTheNewestSegmentIfSpaceIsShort(t *testing.T) {
+	fs := disk.New()
+	s := open(t, fs)
+	defer s.Close()
+	s.Counted()
+	noisy(t, s, 100)
+	b := s.NewBatch()
+	for main := int64(1); main < 100; main++ {
+		b.DeleteRecord(Revision{Main: main}, false, 100_000)
+	}
+	require.NoError(t, b.Commit())
+	require.NoError(t, s.tidy())
+	require.Greater(t, s.records.Bytes(), int64(9_000_000), "with much space, the segment is filled first")
+
+	fs.SetCapacity(fs.Used() + 4<<20)
+	require.NoError(t, s.tidy())
+	require.Less(t, s.records.Bytes(), int64(200_000))
+	require.Len(t, scan(t, s.Records(Revision{}, Revision{})), 1)
+}
+
+// A rewrite of segments may have filled the disk before a crash.
+func TestOpen_DeletesUnfinishedSegmentsBeforeItWrites(t *testing.T) {
+	fs := disk.New()
+	s := open(t, fs)
+	defer s.Close()
+	noisy(t, s, 10)
+	after := fs.KillImage()
+	require.NoError(t, after.WriteFile(after.PathJoin(testDir, "0000000000000009"+segment.Suffix+".new"), make([]byte, 4<<20)))
+	after.SetCapacity(after.Used())
+	restarted, err := Open(Options{FS: after, Dir: testDir})
+	require.NoError(t, err)
+	require.Len(t, scan(t, restarted.Records(Revision{}, Revision{})), 10)
+	require.NoError(t, restarted.Close())
+}
