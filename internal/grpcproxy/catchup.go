@@ -138,11 +138,10 @@ func (w *watcher) receive(r *response) (ended bool, err error) {
 func (g *group) takeLocked(w *watcher, r *response) bool {
 	switch {
 	case w.gone:
-	case r.created && r.canceled && w.announced, r.canceled && !r.created:
-		last := *r
-		last.created = false
-		g.endLocked(w, &last)
-	case r.created && r.canceled:
+	case r.created && r.canceled && w.announced: // it was accepted before, so let the client reconnect, possibly with a new token
+		w.stream.end(errBroken)
+		g.removeLocked(w)
+	case r.canceled:
 		g.endLocked(w, r)
 	case r.created:
 		g.announceLocked(w, r.header)

@@ -62,6 +62,10 @@ func (g *group) requestLocked(k kind) {
 			sh.start = w.next
 		}
 	}
+	if seen := g.p.seen.Load(); seen > 0 {
+		// While a watch begins in the future, the member reports no progress on the stream, which other clients share.
+		sh.start = min(sh.start, seen+1)
+	}
 	g.mu.lastID++
 	sh.id = g.mu.lastID
 	g.mu.byID[sh.id], g.mu.busy[k] = sh, sh
@@ -338,7 +342,7 @@ func (sh *shared) serves(w *watcher, created int64) bool {
 // handOutLocked gives events to all watchers of a watch. If a client does not read fast enough, its watcher lags, and
 // catches up by itself later.
 func (g *group) handOutLocked(sh *shared, r *response) {
-	body, before := r.body(), sh.reached
+	body := r.body()
 	var lagging []*watcher
 	for _, w := range sh.watchers {
 		own := body
@@ -365,7 +369,7 @@ func (g *group) handOutLocked(sh *shared, r *response) {
 		sh.reached = max(sh.reached, sh.last)
 	}
 	for _, w := range lagging {
-		w.next = max(w.next, before+1)
+		w.next = max(w.next, r.first()) // the revisions between the last events and these may be compacted
 		g.detachLocked(w)
 		g.catchUpLocked(w)
 	}

@@ -130,7 +130,7 @@ func TestWatch_AnswersRequestsAsAMemberDoes(t *testing.T) {
 
 	_, err := r.client(r.proxy).Put(r.ctx, "other", "v")
 	require.NoError(t, err)
-	require.NoError(t, s.SendMsg(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{ProgressRequest: &etcdserverpb.WatchProgressRequest{}}}))
+	s.askProgress()
 	progress := s.next()
 	require.Equal(t, int64(-1), progress.WatchId)
 	require.Equal(t, int64(2), progress.Header.Revision)
@@ -344,7 +344,7 @@ func TestWatch_NoProgressBelowAWatcherThatBeginsLater(t *testing.T) {
 	s := r.watch("")
 	s.create(watchOf("k"))
 	s.create(&etcdserverpb.WatchCreateRequest{Key: []byte("k"), StartRevision: 100})
-	require.NoError(t, s.SendMsg(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{ProgressRequest: &etcdserverpb.WatchProgressRequest{}}}))
+	s.askProgress()
 	time.Sleep(2 * progressAgain)
 	_, err := r.client(r.proxy).Put(r.ctx, "k", "v")
 	require.NoError(t, err)
@@ -357,7 +357,7 @@ func TestWatch_AMemberThatLagsIsAskedNowAndThen(t *testing.T) {
 	s := r.watch("")
 	s.create(watchOf("k"))
 	r.p.sawRevision(100) // of another member
-	require.NoError(t, s.SendMsg(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{ProgressRequest: &etcdserverpb.WatchProgressRequest{}}}))
+	s.askProgress()
 	began := time.Now()
 	time.Sleep(3 * progressAgain)
 	asked := r.atMember(`grpc_server_msg_received_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}`)

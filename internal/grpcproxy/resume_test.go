@@ -1,0 +1,145 @@
+package grpcproxy
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/api/mvccpb"
+	"etcd.alt/client"
+)
+
+func (s *watchStream) askProgress() {
+	s.t.Helper()
+	require.NoError(s.t, s.SendMsg(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}))
+}
+
+// slowWatch returns a stream with a small window, and another one with the same token.
+func (r *rig) slowWatch(token string) (slow, quick *watchStream) {
+	conn, err := grpc.NewClient("passthrough:///"+r.proxy, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
+	require.NoError(r.t, err)
+	r.t.Cleanup(func() { conn.Close() })
+	return (&rig{t: r.t, ctx: r.ctx, conn: conn}).watch(token), r.watch(token)
+}
+
+// put puts a key, and returns when the proxy has handed out its event, which quick watches.
+func (r *rig) put(c *client.Client, quick *watchStream, key string, size int) {
+	_, err := c.Put(r.ctx, key, strings.Repeat("x", size))
+	require.NoError(r.t, err)
+	quick.events(1)
+}
+
+// A watcher that begins to lag needs only the events that it has missed, however old its last event is.
+func TestWatch_OfAQuietKeyLagsAfterACompaction(t *testing.T) {
+	r := newRig(t)
+	c := r.client(r.member)
+	slow, quick := r.slowWatch("")
+	for _, s := range []*watchStream{slow, quick} {
+		s.create(watchOf("quiet"))
+		s.create(watchOf("busy"))
+	}
+	for range 5 { // revisions 2 to 6
+		r.put(c, quick, "busy", 1)
+	}
+	_, err := c.Compact(r.ctx, 6)
+	require.NoError(t, err)
+	r.put(c, quick, "busy", 4*budget)
+	r.put(c, quick, "quiet", 1)
+	require.Equal(t, "quiet=x@8", slow.events(7)[6])
+}
+
+// A watcher does not end with its token. The member refuses a stream to catch up, so the client has to reconnect.
+func TestWatch_ThatLagsWithAnEndedTokenIsInterrupted(t *testing.T) {
+	r := newRig(t)
+	tokens := r.withUsers()
+	root := r.client(r.member, func(c *client.Config) { c.Token = tokens["root"] })
+	slow, quick := r.slowWatch(tokens["alice"])
+	slow.create(watchOf("alice/k"))
+	quick.create(watchOf("alice/k"))
+	require.NoError(t, r.dial(r.member).Invoke(metadata.AppendToOutgoingContext(r.ctx, "token", tokens["root"]), "/etcdserverpb.Auth/UserChangePassword",
+		&pb.AuthUserChangePasswordRequest{Name: "alice", Password: "new"}, &pb.AuthUserChangePasswordResponse{}))
+	r.put(root, quick, "alice/k", 4*budget)
+	r.put(root, quick, "alice/k", 1)
+	for {
+		res := &pb.WatchResponse{}
+		if err := slow.RecvMsg(res); err != nil {
+			require.Equal(t, codes.Unavailable, status.Code(err))
+			return
+		}
+		require.False(t, res.Canceled, res.CancelReason)
+	}
+}
+
+// The member reports progress up to 6000, compacts at 5000, and restarts.
+func TestWatch_ResumesAfterRequestedProgress(t *testing.T) {
+	var restarted atomic.Bool
+	member := func(s grpc.ServerStream) error {
+		for {
+			var r pb.WatchRequest
+			if err := s.RecvMsg(&r); err != nil {
+				return err
+			}
+			create, now := r.GetCreateRequest(), &pb.ResponseHeader{Revision: 6000}
+			var answers []*pb.WatchResponse
+			switch id := create.GetWatchId(); {
+			case r.GetProgressRequest() != nil && restarted.CompareAndSwap(false, true):
+				_ = s.SendMsg(&pb.WatchResponse{Header: now, WatchId: refusedID})
+				return status.Error(codes.Unavailable, "restart")
+			case create == nil:
+			case !restarted.Load():
+				answers = append(answers, &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 100}, WatchId: id, Created: true})
+			case create.StartRevision < 5000:
+				answers = append(answers, &pb.WatchResponse{Header: now, WatchId: id, Created: true},
+					&pb.WatchResponse{Header: now, WatchId: id, Canceled: true, CompactRevision: 5000})
+			default:
+				event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: 6001}}
+				answers = append(answers, &pb.WatchResponse{Header: now, WatchId: id, Created: true},
+					&pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 6001}, WatchId: id, Events: []*mvccpb.Event{event}})
+			}
+			for _, a := range answers {
+				if err := s.SendMsg(a); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	_, address := startProxy(t, fakeMember(t, member))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	r := &rig{t: t, ctx: ctx}
+	r.conn = r.dial(address)
+	s := r.watch("")
+	s.create(watchOf("k"))
+	s.askProgress()
+	require.EqualValues(t, 6000, s.next().Header.Revision)
+	require.Equal(t, []string{"k=@6001"}, s.events(1))
+}
+
+// The clients share a stream to the member, which reports no progress while one of its watches begins in the future.
+func TestWatch_InTheFutureDelaysNoProgressOfOthers(t *testing.T) {
+	r := newRig(t)
+	ctx, cancel := context.WithTimeout(r.ctx, 15*time.Second)
+	defer cancel()
+	r.ctx = ctx
+	other, future := r.watch(""), r.watch("")
+	other.create(watchOf("other"))
+	future.create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 4})
+	other.askProgress()
+	require.EqualValues(t, 1, other.next().Header.Revision)
+	c := r.client(r.member)
+	for range 3 {
+		_, err := c.Put(r.ctx, "k", "v")
+		require.NoError(t, err)
+	}
+	require.Equal(t, []string{"k=v@4"}, future.events(1))
+}
