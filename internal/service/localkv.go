@@ -1,7 +1,6 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -151,10 +150,15 @@ func (k localKV) propose(ctx context.Context, by auth.Subject, r *etcdserverpb.T
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	if err == nil {
-		err = cmp.Or(call.result.Load(), context.Cause(ctx)) // after the end of ctx, records may be missing
-	}
 	if err != nil {
+		return nil, err
+	}
+	switch err := call.result.Load(); {
+	case ctx.Err() != nil: // records may be missing
+		return nil, context.Cause(ctx)
+	case outdated(err): // a snapshot has replaced the state, so the answer is lost
+		return nil, errs.Timeout
+	case err != nil:
 		return nil, err
 	}
 	return call.result, nil
