@@ -119,7 +119,7 @@ func (w *watcher) receive(r *response) (ended bool, err error) {
 		}
 		g.mu.Lock()
 		taken := g.takeLocked(w, r)
-		ended = w.gone || w.answer != nil && !w.announced
+		ended = w.gone || r.canceled || w.answer != nil && !w.announced
 		near := !ended && len(r.events) > 0 && !r.fragment && g.nearLocked(w)
 		g.unlock()
 		switch {
@@ -139,8 +139,7 @@ func (g *group) takeLocked(w *watcher, r *response) bool {
 	switch {
 	case w.gone:
 	case r.created && r.canceled && w.announced: // it was accepted before, so let the client reconnect, possibly with a new token
-		w.stream.end(errBroken)
-		g.removeLocked(w)
+		w.stream.end(errBroken) // w stays in the stream, so that the stream gets no progress response
 	case r.canceled:
 		g.endLocked(w, r)
 	case r.created:

@@ -343,8 +343,8 @@ func (g *group) progressedLocked(r *response) {
 		default:
 			cs.asked = false
 			g.pushLocked(cs, refusedID, r)
-			for _, w := range cs.watchers { // a compaction up to here does not concern them any more
-				w.next = r.header.revision + 1
+			for _, w := range cs.watchers {
+				w.progress = r.header.revision
 			}
 		}
 	}

@@ -267,7 +267,7 @@ func (g *group) receive(r *response) error {
 // canceledLocked ends a watcher after the member has canceled its shared watch. If the cause is a compaction of
 // revisions that only other watchers needed, the watcher moves to another watch instead.
 func (g *group) canceledLocked(w *watcher, r *response) {
-	next := max(w.next, w.shared.reached+1)
+	next := max(w.next, w.shared.reached+1, w.progress+1)
 	if r.compacted == 0 || next < r.compacted || w.open {
 		g.endLocked(w, r)
 		return

@@ -120,6 +120,7 @@ type watcher struct {
 
 	// All below is guarded by group.mu.
 	next      int64     // the lowest revision to send, 0 for the current one; not advanced while shared is set
+	progress  int64     // the revision of the last requested progress response; compactions up to it do not end the watcher
 	answer    *response // the response to the create request; nil until it is known
 	announced bool      // answer was sent to the client
 	parked    bool      // answer is held back until earlier create requests are answered
