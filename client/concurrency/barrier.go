@@ -123,12 +123,12 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64
 		// without Leave.
 		over, err := c.Txn().
 			If(client.Compare(client.CreateRevision(b.ready), "=", round), client.Compare(client.CreateRevision(b.members+"/"), ">", round).WithPrefix()).
-			Then(client.OpDelete(b.ready)).Commit(ctx)
-		switch {
-		case err != nil:
+			Then(client.OpDelete(b.ready)).Else(client.OpGet(b.ready)).Commit(ctx)
+		if err != nil {
 			return false, 0, err
-		case over.Succeeded:
-			return b.tryEnter(ctx)
+		}
+		if still := over.Responses[0].GetResponseRange().GetKvs(); len(still) == 0 || still[0].CreateRevision != round {
+			return b.tryEnter(ctx) // this session or another one has deleted the key
 		}
 		b.round = round
 		return true, 0, nil

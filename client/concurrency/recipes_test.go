@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 	"etcd.alt/client/concurrency"
 )
@@ -326,4 +327,29 @@ func TestSTM_TransactionsAreSerializable(t *testing.T) {
 		return nil
 	})
 	require.ErrorIs(t, err, context.Canceled)
+}
+
+// Two sessions find the key of an old round. The one that does not delete it must not take that round for a running one.
+func TestDoubleBarrier_DoesNotEnterARoundThatAnotherSessionHasClosed(t *testing.T) {
+	address, h := open(t), &hook{}
+	other := connect(t, address)
+	_, err := other.Put(within(t), "work/ready", "")
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(within(t))
+	defer cancel()
+	deleted := false
+	b := concurrency.NewDoubleBarrier(session(t, h.connect(t, address)), "work", 3)
+	h.set(func(call context.Context, _ string, req any, send func() error) error {
+		switch txn, _ := req.(*etcdserverpb.TxnRequest); {
+		case deleted:
+			cancel() // the barrier has looked again
+		case len(txn.GetCompare()) == 2:
+			_, err := other.Delete(call, "work/ready")
+			require.NoError(t, err)
+			deleted = true
+		}
+		return send()
+	})
+	require.ErrorIs(t, b.Enter(ctx), context.Canceled)
+	h.set(nil)
 }
