@@ -2,9 +2,11 @@ package service
 
 import (
 	"context"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
@@ -24,5 +26,27 @@ func TestHash_EndsWithItsCallerOrTheMember(t *testing.T) {
 	for _, method := range []string{"Hash", "HashKV"} {
 		err := f.conn.Invoke(t.Context(), "/etcdserverpb.Maintenance/"+method, &etcdserverpb.HashRequest{}, &etcdserverpb.HashResponse{})
 		require.EqualError(t, err, status.Error(errs.Status(errs.Stopped)).Error(), method)
+	}
+}
+
+// A hash reads the whole store. Hashes that wait for their turn occupy no worker.
+func TestHash_WaitsWithoutAWorker(t *testing.T) {
+	f := follow(t)
+	for range maxHashes {
+		f.service.hashes <- struct{}{}
+	}
+	var calls []grpc.ClientStream
+	for range 4 * runtime.GOMAXPROCS(0) {
+		call, err := f.conn.NewStream(t.Context(), &grpc.StreamDesc{}, "/etcdserverpb.Maintenance/HashKV")
+		require.NoError(t, err)
+		require.NoError(t, call.SendMsg(&etcdserverpb.HashKVRequest{}))
+		calls = append(calls, call)
+	}
+	read := &etcdserverpb.RequestOp_RequestRange{RequestRange: &etcdserverpb.RangeRequest{Key: []byte("k"), Serializable: true}}
+	txn := &etcdserverpb.TxnRequest{Success: []*etcdserverpb.RequestOp{{Request: read}}} // a worker answers it
+	require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Txn", txn, &etcdserverpb.TxnResponse{}))
+	<-f.service.hashes
+	for _, call := range calls {
+		require.NoError(t, call.RecvMsg(&etcdserverpb.HashKVResponse{}))
 	}
 }

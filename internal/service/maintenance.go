@@ -61,8 +61,30 @@ func (s *Service) hashKV(c *rpc.Call) {
 	if !decode(c, &r) {
 		return
 	}
-	c.Keep()
-	s.workers.do(c, func() { s.answerHash(c, r.Revision) })
+	s.inHashTurn(c, func() { s.answerHash(c, r.Revision) })
+}
+
+// maxHashes limits the hashes that are computed for clients at the same time; other calls wait.
+const maxHashes = 2
+
+// inHashTurn keeps a call, and runs answer on a goroutine of its own when the call has its turn. A hash reads the
+// whole store. On workers, a few hashes would delay all reads from the disk.
+func (s *Service) inHashTurn(c *rpc.Call, answer func()) {
+	ctx := c.Keep().Context()
+	s.waits.Go(func() {
+		defer c.Flush()
+		select {
+		case s.hashes <- struct{}{}:
+			defer func() { <-s.hashes }()
+			answer()
+		case <-ctx.Done():
+			fail(c, ctx.Err())
+		case <-s.drain:
+			fail(c, errs.Stopped)
+		case <-s.stop:
+			fail(c, errs.Stopped)
+		}
+	})
 }
 
 func (s *Service) answerHash(c *rpc.Call, revision int64) {
@@ -124,8 +146,7 @@ func (s *Service) hash(c *rpc.Call) {
 	if !decoded(c, r.UnmarshalVT(c.Payload())) {
 		return
 	}
-	c.Keep()
-	s.workers.do(c, func() { s.answerWholeHash(c) })
+	s.inHashTurn(c, func() { s.answerWholeHash(c) })
 }
 
 func (s *Service) answerWholeHash(c *rpc.Call) {

@@ -112,6 +112,7 @@ type Service struct {
 	// Large replies wait for their turns.
 	answers, leaders, lists replyTurns
 	snapshots               chan struct{} // has one element for each snapshot that is being sent
+	hashes                  chan struct{} // has one element for each hash that is being computed for a client
 
 	waits sync.WaitGroup // the goroutines that Close waits for, except for those of workers and watches
 	stop  chan struct{}
@@ -125,7 +126,8 @@ func New(c Config) *Service {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}
-	s := &Service{c: c, counts: newCounts(), stop: make(chan struct{}), drain: make(chan struct{}), snapshots: make(chan struct{}, maxSnapshots)}
+	s := &Service{c: c, counts: newCounts(), stop: make(chan struct{}), drain: make(chan struct{})}
+	s.snapshots, s.hashes = make(chan struct{}, maxSnapshots), make(chan struct{}, maxHashes)
 	s.proposer = proposer.New(proposer.Config{Replica: c.Replica, View: c.Machine.View, FirstID: c.FirstID, RequestTimeout: c.RequestTimeout, Stop: s.stop})
 	s.lessor = lessor.New(lessor.Config{
 		Clock: c.Leases, Proposer: s.proposer, Replica: c.Replica, View: c.Machine.View,
