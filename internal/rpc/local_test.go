@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -194,5 +196,24 @@ func TestLocalCallsEndWithTheServer(t *testing.T) {
 	_, err := Local(httptest.NewRequest("GET", "/", nil), "/test.S/Echo", nil)
 	if err == nil || !strings.Contains(fmt.Sprint(err), "not served by") {
 		t.Error(err)
+	}
+}
+
+// The client keeps its connection, but opens no window. The handler may hold much memory while it waits.
+func TestWeb_ResponseThatIsNotReadIsReset(t *testing.T) {
+	written := make(chan error, 1)
+	h := localDoor(t, func(w http.ResponseWriter, _ *http.Request) {
+		_, err := w.Write(make([]byte, 1<<20))
+		written <- err
+	}, func(o *Options) { o.Limits.WriteStall = 50 * time.Millisecond })
+	p := rawDial(t, h, window(0))
+	for _, f := range [][2]string{{":method", "GET"}, {":scheme", "http"}, {":path", "/large"}, {":authority", "x"}} {
+		p.he.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]})
+	}
+	p.fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: p.hb.Bytes(), EndHeaders: true, EndStream: true})
+	p.push()
+	eventually(t, "the write ends", func() bool { return len(written) == 1 })
+	if err := <-written; err == nil || h.Stats().Connections != 1 {
+		t.Fatalf("the write has returned %v, with %d connections", err, h.Stats().Connections)
 	}
 }

@@ -125,14 +125,17 @@ func (call *Call) endErrLocked() error {
 
 // Reset ends the stream at once, with RST_STREAM. Waiting calls of Recv and Send return an
 // error. Any goroutine may call it at any time.
-func (s *Stream) Reset() {
-	c := s.call.conn
+func (s *Stream) Reset() { s.call.abort() }
+
+// abort implements Stream.Reset.
+func (call *Call) abort() {
+	c := call.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.call.closed || c.mu.dead {
+	if call.closed || c.mu.dead {
 		return
 	}
-	c.resetLocked(s.call, http2.ErrCodeInternal, codes.Internal)
+	c.resetLocked(call, http2.ErrCodeInternal, codes.Internal)
 	c.flushLocked()
 }
 

@@ -442,6 +442,9 @@ func (w *webWriter) push(last bool) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if call.queued > c.s.limits.StreamBuffer { // as with HTTP/1.1, a client that reads nothing loses the response
+		defer time.AfterFunc(c.s.limits.WriteStall, call.abort).Stop()
+	}
 	err := c.waitToSendLocked(call)
 	if err != nil {
 		return err
