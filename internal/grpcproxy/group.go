@@ -344,7 +344,10 @@ func (g *group) progressedLocked(r *response) {
 			cs.asked = false
 			g.pushLocked(cs, refusedID, r)
 			for _, w := range cs.watchers {
-				w.progress = r.header.revision
+				// An upstream member may send the answer to an earlier request before the old events of a new watch.
+				if r.header.revision > w.shared.begun {
+					w.progress = r.header.revision
+				}
 			}
 		}
 	}

@@ -113,16 +113,47 @@ func TestWatch_ResumesAfterRequestedProgress(t *testing.T) {
 			}
 		}
 	}
-	_, address := startProxy(t, fakeMember(t, member))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	r := &rig{t: t, ctx: ctx}
-	r.conn = r.dial(address)
-	s := r.watch("")
+	_, s := watchAtFake(t, member)
 	s.create(watchOf("k"))
 	s.askProgress()
 	require.EqualValues(t, 6000, s.next().Header.Revision)
 	require.Equal(t, []string{"k=@6001"}, s.events(1))
+}
+
+// Progress at the revision of its creation does not show that a watch has delivered its old events.
+func TestWatch_EarlyProgressHidesNoCompaction(t *testing.T) {
+	member := func(s grpc.ServerStream) error {
+		now, id := &pb.ResponseHeader{Revision: 100}, int64(0)
+		for {
+			var r pb.WatchRequest
+			if err := s.RecvMsg(&r); err != nil {
+				return err
+			}
+			if create := r.GetCreateRequest(); create != nil {
+				id = create.WatchId
+				_ = s.SendMsg(&pb.WatchResponse{Header: now, WatchId: id, Created: true})
+			} else if r.GetProgressRequest() != nil {
+				_ = s.SendMsg(&pb.WatchResponse{Header: now, WatchId: refusedID})
+				_ = s.SendMsg(&pb.WatchResponse{Header: now, WatchId: id, Canceled: true, CompactRevision: 50})
+			}
+		}
+	}
+	p, s := watchAtFake(t, member)
+	p.sawRevision(100)
+	s.create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 10})
+	s.askProgress()
+	require.EqualValues(t, refusedID, s.next().WatchId)
+	require.EqualValues(t, 50, s.next().CompactRevision)
+}
+
+// watchAtFake returns a stream at a proxy before a fake member.
+func watchAtFake(t *testing.T, member func(grpc.ServerStream) error) (*Proxy, *watchStream) {
+	p, address := startProxy(t, fakeMember(t, member))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	r := &rig{t: t, ctx: ctx}
+	r.conn = r.dial(address)
+	return p, r.watch("")
 }
 
 // The clients share a stream to the member, which reports no progress while one of its watches begins in the future.

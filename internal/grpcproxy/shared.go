@@ -22,7 +22,8 @@ type shared struct {
 	id      int64
 	start   int64 // the start revision; 0 for the current one
 	created bool
-	dead    bool // it was cancelled, by the proxy or the member, or the member refused it
+	begun   int64 // the member's revision when it last created the watch
+	dead    bool  // it was cancelled, by the proxy or the member, or the member refused it
 
 	last    int64 // the revision of the last delivered event; initially the start revision minus 1
 	reached int64 // all events up to this revision were delivered; progress responses raise it, too
@@ -298,6 +299,7 @@ func (g *group) refusedLocked(sh *shared, r *response) {
 // createdLocked lets the gathered watchers join the new watch, or an older one with all events that they need.
 // If none has joined the new one, it is cancelled.
 func (g *group) createdLocked(sh *shared, r *response) {
+	sh.begun = r.header.revision
 	if sh.created || sh.dead {
 		return // it was resumed, or is not needed any more
 	}
