@@ -50,3 +50,11 @@ func TestHash_WaitsWithoutAWorker(t *testing.T) {
 		require.NoError(t, call.RecvMsg(&etcdserverpb.HashKVResponse{}))
 	}
 }
+
+func TestHash_RefusesTooManyWaitingCalls(t *testing.T) {
+	f := follow(t)
+	f.service.hashCalls.Store(maxHashCalls)
+	err := f.conn.Invoke(t.Context(), "/etcdserverpb.Maintenance/Hash", &etcdserverpb.HashRequest{}, &etcdserverpb.HashResponse{})
+	require.EqualError(t, err, status.Error(errs.Status(errs.TooManyRequests)).Error())
+	require.EqualValues(t, maxHashCalls, f.service.hashCalls.Load())
+}

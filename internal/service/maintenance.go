@@ -64,14 +64,24 @@ func (s *Service) hashKV(c *rpc.Call) {
 	s.inHashTurn(c, func() { s.answerHash(c, r.Revision) })
 }
 
-// maxHashes limits the hashes that are computed for clients at the same time; other calls wait.
-const maxHashes = 2
+// maxHashes limits the hashes that are computed for clients at the same time; other calls wait. maxHashCalls limits
+// all these calls, because each has a goroutine.
+const (
+	maxHashes    = 2
+	maxHashCalls = 10_000
+)
 
 // inHashTurn keeps a call, and runs answer on a goroutine of its own when the call has its turn. A hash reads the
 // whole store. On workers, a few hashes would delay all reads from the disk.
 func (s *Service) inHashTurn(c *rpc.Call, answer func()) {
+	if s.hashCalls.Add(1) > maxHashCalls {
+		s.hashCalls.Add(-1)
+		fail(c, errs.TooManyRequests)
+		return
+	}
 	ctx := c.Keep().Context()
 	s.waits.Go(func() {
+		defer s.hashCalls.Add(-1)
 		defer c.Flush()
 		select {
 		case s.hashes <- struct{}{}:

@@ -113,6 +113,7 @@ type Service struct {
 	answers, leaders, lists replyTurns
 	snapshots               chan struct{} // has one element for each snapshot that is being sent
 	hashes                  chan struct{} // has one element for each hash that is being computed for a client
+	hashCalls               atomic.Int64  // calls that compute a hash, or wait for their turn
 
 	waits sync.WaitGroup // the goroutines that Close waits for, except for those of workers and watches
 	stop  chan struct{}
