@@ -249,27 +249,12 @@ func (l *Listing) sizeOf(f found) int {
 
 // walk calls fn for the selected keys, in key order.
 func (l *Listing) walk(fn func(found) error) error {
-	if !l.span.ranged {
-		for _, f := range l.view.collect(l.span, l.revision) {
-			return fn(f)
-		}
-		return nil
-	}
 	var err error
 	left := l.request.Limit
-	l.view.tree.ascend(l.span.lo, func(key string, head *version) bool {
-		if !l.span.open && key >= l.span.hi {
-			return false
-		}
-		ver := l.view.at(head, l.revision)
-		if ver == nil {
-			return true
-		}
-		if err = fn(found{key: key, version: ver}); err != nil {
-			return false
-		}
+	l.view.eachLive(l.span, l.revision, func(f found) bool {
+		err = fn(f)
 		left--
-		return left != 0 // a limit of 0 or less is none
+		return err == nil && left != 0 // a limit of 0 or less is none
 	})
 	return err
 }

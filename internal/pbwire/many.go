@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The fields that TouchesMany follows.
+// The fields that TouchesMany and CheckReplicated follow.
 const (
 	fieldRequestRange  protowire.Number = 3 // of an InternalRaftRequest
 	fieldRequestDelete protowire.Number = 5

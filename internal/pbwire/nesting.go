@@ -13,9 +13,6 @@ const (
 	fieldTxn     protowire.Number = 4
 )
 
-// fieldReplicatedTxn is the field of an InternalRaftRequest with a transaction.
-const fieldReplicatedTxn protowire.Number = 6
-
 // MostNested limits the levels of nested transactions, whatever --max-txn-ops allows. Each level takes stack
 // in the decoder, and a stack overflow ends the process.
 const MostNested = 10_000
@@ -23,7 +20,7 @@ const MostNested = 10_000
 // CheckReplicated is CheckNesting for the transaction in an encoded InternalRaftRequest, with the limit MostNested.
 func CheckReplicated(request []byte) error {
 	return eachField(request, func(field protowire.Number, txn []byte) error {
-		if field != fieldReplicatedTxn {
+		if field != fieldRequestTxn {
 			return nil
 		}
 		return CheckNesting(txn, MostNested)
