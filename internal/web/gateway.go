@@ -1,7 +1,6 @@
 package web
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -25,16 +24,9 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-const (
-	// bodySlack is the factor by which a request may be larger in JSON than as a message. Base64
-	// adds a third; names and white space need the rest.
-	bodySlack = 2
-	// maxReply limits the size of a reply as a message; its JSON form takes additional memory. allReplies limits
-	// the total size of the replies above smallReply that are in memory at once. A reply that would exceed it
-	// waits.
-	maxReply   = 256 << 20
-	allReplies = 2 * maxReply
-)
+// bodySlack is the factor by which a request may be larger in JSON than as a message. Base64
+// adds a third; names and white space need the rest.
+const bodySlack = 2
 
 // gateway serves the RPCs as JSON over HTTP: POST with the request as the body. A streamed
 // reply has a line for each message. The gateway calls the methods of the rpc.Server that has
@@ -104,13 +96,12 @@ func serveUnary(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall,
 		fail(w, err)
 		return
 	}
-	b, err := replies.next(ctx)
-	if err != nil {
+	if err := replies.next(ctx); err != nil {
 		fail(w, err)
 		return
 	}
 	header(w)
-	w.Write(b)
+	_ = replies.write(w, "", "") // the status is sent; the client notices the incomplete JSON
 }
 
 func serveStream(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, body *requests, replies *replies) {
@@ -192,7 +183,7 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin func(), bad func() error) {
 	begun := false
 	for {
-		b, err := replies.next(ctx)
+		err := replies.next(ctx)
 		if errors.Is(err, io.EOF) {
 			if !begun {
 				begin()
@@ -210,7 +201,7 @@ func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin 
 				w.Header().Set("Content-Type", "application/json")
 				w.WriteHeader(httpStatus(st.Code()))
 			}
-			w.Write(wrap("error", errorJSON(st)))
+			w.Write(slices.Concat([]byte(`{"error":`), errorJSON(st), []byte("}\n")))
 			return
 		}
 		if !begun {
@@ -218,17 +209,11 @@ func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin 
 			begin()
 			header(w)
 		}
-		if _, err := w.Write(wrap("result", b)); err != nil {
+		if replies.write(w, `{"result":`, "}\n") != nil {
 			return
 		}
-		replies.release()
 		http.NewResponseController(w).Flush()
 	}
-}
-
-// wrap returns a line of a stream.
-func wrap(name string, b []byte) []byte {
-	return slices.Concat([]byte(`{"`+name+`":`), b, []byte("}\n"))
 }
 
 // requests converts the JSON values of a body to messages. limit is the maximum size of each value in bytes.
@@ -286,69 +271,6 @@ func (b *requests) next() ([]byte, error) {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	return proto.Marshal(m)
-}
-
-// replies converts the replies of a call to JSON.
-type replies struct {
-	call   *rpc.LocalCall
-	method *wire.Method
-	memory *semaphore.Weighted
-	held   int64
-}
-
-// next returns the next reply, or io.EOF after the last one. The slice is valid until the next
-// call.
-func (r *replies) next(ctx context.Context) ([]byte, error) {
-	r.release()
-	m, err := r.call.Recv(func(size int) error { return r.admit(ctx, size) })
-	if err != nil {
-		return nil, err
-	}
-	return toJSON(r.method, m)
-}
-
-// smallReply is the size up to which replies do not count against allReplies, so that they need
-// not wait behind large unread ones.
-const smallReply = 64 << 10
-
-// admit blocks until there is memory for a reply.
-func (r *replies) admit(ctx context.Context, size int) error {
-	if size > maxReply {
-		return status.Errorf(codes.ResourceExhausted, "the reply has %d bytes, more than the limit of %d for JSON", size, maxReply)
-	}
-	if size <= smallReply {
-		return nil
-	}
-	if err := r.memory.Acquire(ctx, int64(size)); err != nil {
-		return status.FromContextError(err).Err()
-	}
-	r.held = int64(size)
-	return nil
-}
-
-func (r *replies) release() {
-	r.memory.Release(r.held)
-	r.held = 0
-}
-
-// toJSON returns a reply as JSON with the names of the .proto files. It removes the white space
-// that protojson adds at random.
-func toJSON(m *wire.Method, reply []byte) ([]byte, error) {
-	msg := m.Response.New().Interface()
-	if err := proto.Unmarshal(reply, msg); err != nil {
-		return nil, status.Error(codes.Internal, err.Error())
-	}
-	return compact(msg)
-}
-
-func compact(m proto.Message) ([]byte, error) {
-	b, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
-	if err != nil {
-		return nil, status.Error(codes.Internal, err.Error())
-	}
-	var out bytes.Buffer
-	err = json.Compact(&out, b)
-	return out.Bytes(), err
 }
 
 // header writes the header of a successful reply.

@@ -182,6 +182,6 @@ func (w *socketWriter) flush() {
 
 func (w *socketWriter) send() error {
 	err := w.conn.Write(w.ctx, websocket.MessageText, w.line)
-	w.line = w.line[:0]
+	w.line = nil // an idle socket must not keep the memory of its longest line
 	return err
 }
