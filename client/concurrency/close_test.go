@@ -11,6 +11,7 @@ import (
 
 	"etcd.alt/client"
 	"etcd.alt/client/concurrency"
+	"etcd.alt/internal/recipe"
 	"etcd.alt/test/member"
 )
 
@@ -95,4 +96,20 @@ func TestMutex_LockFailsAfterOrphan(t *testing.T) {
 	s.Orphan()
 	require.Error(t, concurrency.NewMutex(s, "lock").Lock(within(t)))
 	require.NoError(t, concurrency.NewMutex(session(t, c), "lock").TryLock(within(t)))
+}
+
+// The holder keeps the lock and the leadership, so the turn of the waiting calls never comes.
+func TestSession_EndsItsWaitingCalls(t *testing.T) {
+	c := connect(t, open(t))
+	holder, waiter := session(t, c), session(t, c, concurrency.WithTTL(2))
+	require.NoError(t, concurrency.NewMutex(holder, "lock").Lock(within(t)))
+	require.NoError(t, concurrency.NewElection(holder, "election").Campaign(within(t), "first"))
+	locked, elected := make(chan error, 1), make(chan error, 1)
+	go func() { locked <- concurrency.NewMutex(waiter, "lock").Lock(within(t)) }()
+	go func() { elected <- concurrency.NewElection(waiter, "election").Campaign(within(t), "second") }()
+	require.Eventually(t, func() bool { return strings.Count(goroutines(), "awaitDeletion(") == 2 }, time.Minute, time.Millisecond)
+	_, err := c.Revoke(within(t), waiter.Lease())
+	require.NoError(t, err)
+	require.ErrorIs(t, <-locked, concurrency.ErrSessionExpired)
+	require.ErrorIs(t, <-elected, recipe.ErrCampaignExpired)
 }

@@ -101,8 +101,8 @@ type Ticket struct {
 	// twice leaveTimeout: once for the write, once for the deletion. Once Session has ended, Go need not start
 	// the goroutine.
 	Go func(func())
-	// Session, if set, ends when the lease is given up. The write and its goroutine end with
-	// it.
+	// Session, if set, ends when the lease is given up. The write, its goroutine and the wait for
+	// older keys end with it.
 	Session context.Context
 }
 
@@ -113,6 +113,22 @@ func (t *Ticket) start(do func()) {
 		return
 	}
 	t.Go(do)
+}
+
+// whileAlive calls wait with a context that also ends with the session. If the session ends the wait,
+// whileAlive returns expired.
+func (t *Ticket) whileAlive(ctx context.Context, expired error, wait func(context.Context) error) error {
+	if t.Session == nil {
+		return wait(ctx)
+	}
+	both, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(t.Session, cancel)()
+	err := wait(both)
+	if err != nil && ctx.Err() == nil && t.Session.Err() != nil {
+		return expired
+	}
+	return err
 }
 
 // place is a key in the queue for a name.
@@ -246,7 +262,7 @@ func acquire(ctx context.Context, kv KV, t Ticket, expired error) (*place, error
 		if t.Behind != nil {
 			blocking = t.Behind
 		}
-		err = awaitTurn(ctx, kv, blocking, at.created)
+		err = t.whileAlive(ctx, expired, func(ctx context.Context) error { return awaitTurn(ctx, kv, blocking, at.created) })
 		var value []byte
 		queued := false
 		if err == nil {
