@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"slices"
 	"time"
 )
 
@@ -23,31 +24,26 @@ type revocations struct {
 type revoked struct {
 	issuer  []byte // the encoded name
 	name    string // the name as text
+	common  string // the common name in it
 	next    time.Time
 	serials map[string]bool
 	// proof has the signature of the list if its issuer is not in the CA file. The signature is
 	// then checked during the handshake. proof is nil if the signature was checked when the list
 	// was parsed.
 	proof *x509.RevocationList
+	// foreign is set if a CA of the CA file has the issuer's name, but has not signed the list.
+	foreign bool
 }
 
 const crlBlock = "X509 CRL"
 
-// parseRevocations parses CRLs, in PEM or as a single one in DER. A list that names one of
-// the authorities as its issuer must be signed by that authority.
+// parseRevocations parses CRLs, in PEM or DER. If lists name one of the authorities as their issuer,
+// that authority must have signed one of them. The others may belong to an earlier CA with the same name.
 func parseRevocations(content []byte, authorities []*x509.Certificate) (*revocations, error) {
 	r := &revocations{sum: sha256.Sum256(content)}
-	ders := [][]byte{content}
-	if begin := []byte("-----BEGIN " + crlBlock + "-----"); bytes.Contains(content, begin) {
-		ders = nil
-		for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
-			if block.Type == crlBlock {
-				ders = append(ders, block.Bytes)
-			}
-		}
-		if len(ders) != bytes.Count(content, begin) {
-			return nil, errors.New("it is damaged: a CRL in it has no end")
-		}
+	ders, err := splitLists(content)
+	if err != nil {
+		return nil, err
 	}
 	for _, der := range ders {
 		one, err := parseList(der, authorities)
@@ -56,7 +52,37 @@ func parseRevocations(content []byte, authorities []*x509.Certificate) (*revocat
 		}
 		r.lists = append(r.lists, *one)
 	}
+	for _, l := range r.lists {
+		if l.foreign && !slices.ContainsFunc(r.lists, func(o revoked) bool { return o.proof == nil && bytes.Equal(o.issuer, l.issuer) }) {
+			return nil, l.forged()
+		}
+	}
 	return r, nil
+}
+
+// splitLists returns each list of a file as DER.
+func splitLists(content []byte) (ders [][]byte, err error) {
+	begin := []byte("-----BEGIN " + crlBlock + "-----")
+	if !bytes.Contains(content, begin) {
+		// x509.ParseRevocationList ignores all bytes after the first list.
+		for {
+			var list asn1.RawValue
+			rest, err := asn1.Unmarshal(content, &list)
+			if err != nil || len(rest) == 0 || rest[0] != content[0] {
+				return append(ders, content), nil
+			}
+			ders, content = append(ders, list.FullBytes), rest
+		}
+	}
+	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == crlBlock {
+			ders = append(ders, block.Bytes)
+		}
+	}
+	if len(ders) != bytes.Count(content, begin) {
+		return nil, errors.New("it is damaged: a CRL in it has no end")
+	}
+	return ders, nil
 }
 
 // Extensions that change the meaning of a list.
@@ -68,7 +94,7 @@ var (
 func parseList(der []byte, authorities []*x509.Certificate) (*revoked, error) {
 	list, err := x509.ParseRevocationList(der)
 	if err != nil {
-		return nil, fmt.Errorf("it is not a CRL: %w", err)
+		return nil, fmt.Errorf("it is not a CRL of version 2: %w", err)
 	}
 	for _, e := range list.Extensions {
 		if e.Id.Equal(deltaIndicator) {
@@ -76,7 +102,7 @@ func parseList(der []byte, authorities []*x509.Certificate) (*revoked, error) {
 		}
 	}
 	r := &revoked{
-		issuer: bytes.Clone(list.RawIssuer), name: list.Issuer.String(), next: list.NextUpdate,
+		issuer: bytes.Clone(list.RawIssuer), name: list.Issuer.String(), common: list.Issuer.CommonName, next: list.NextUpdate,
 		serials: make(map[string]bool, len(list.RevokedCertificateEntries)),
 	}
 	for _, e := range list.RevokedCertificateEntries {
@@ -94,16 +120,20 @@ func parseList(der []byte, authorities []*x509.Certificate) (*revoked, error) {
 			signed = signed || signedBy(list, a)
 		}
 	}
-	switch {
-	case named && !signed:
-		return nil, r.forged()
-	case !signed:
+	if !signed {
+		r.foreign = named
 		r.proof = &x509.RevocationList{SignatureAlgorithm: list.SignatureAlgorithm, RawTBSRevocationList: list.RawTBSRevocationList, Signature: list.Signature}
 	}
 	return r, nil
 }
 
 func (r *revoked) forged() error { return fmt.Errorf("the CRL of %q is not signed by that CA", r.name) }
+
+// renames reports whether a CA has signed the list under another form of its name. Some tools encode the
+// name anew, or omit attributes.
+func (r *revoked) renames(ca *x509.Certificate) bool {
+	return r.proof != nil && r.common == ca.Subject.CommonName && !bytes.Equal(r.issuer, ca.RawSubject) && signedBy(r.proof, ca)
+}
 
 func serial(n *big.Int) string { return n.Text(62) }
 
@@ -126,7 +156,7 @@ func (r *revocations) check(chain []*x509.Certificate) error {
 		var forged error // set if a list has the issuer's name but not its signature
 		proven := false
 		for _, l := range r.lists {
-			if !bytes.Equal(l.issuer, c.RawIssuer) {
+			if !bytes.Equal(l.issuer, c.RawIssuer) && (unknown || !l.renames(issuer)) {
 				continue
 			}
 			if l.proof != nil && !unknown && !signedBy(l.proof, issuer) {

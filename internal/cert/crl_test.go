@@ -269,3 +269,34 @@ func TestCRL_UnusableFiles(t *testing.T) {
 	_, err = NewServer(ServerOptions{Files: files})
 	require.ErrorContains(t, err, "--peer-crl-file lists revoked certificates, but the server requests none")
 }
+
+// The file has the list that revokes a client in an unusual form or place.
+func TestCRL_AppliesInEachForm(t *testing.T) {
+	ca, earlier := newAuthority(t, "ca"), newAuthority(t, "ca")
+	good, bad := ca.issue("good"), ca.issue("bad")
+	keep := func(*x509.RevocationList) {}
+	text := func(der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: crlBlock, Bytes: der}) }
+	renamed, subject := *ca, *ca.cert
+	subject.RawSubject, subject.Subject.Organization = nil, []string{"another form"}
+	renamed.cert = &subject
+	for form, content := range map[string][]byte{
+		"second of two as DER":     slices.Concat(ca.list(keep, 4711), ca.list(keep, serialOf(t, bad)), []byte("\n")),
+		"after a byte order mark":  slices.Concat([]byte("\ufeff"), text(ca.list(keep, serialOf(t, bad)))),
+		"beside an earlier CA's":   slices.Concat(text(earlier.list(keep, serialOf(t, good))), text(ca.list(keep, serialOf(t, bad)))),
+		"another form of the name": renamed.list(keep, serialOf(t, bad)),
+	} {
+		files := ca.issue("server")
+		files.CRL = ca.path("crl")
+		require.NoError(t, os.WriteFile(files.CRL, content, 0o600))
+		server, err := NewServer(ServerOptions{Files: files})
+		require.NoError(t, err, form)
+		connect := func(f Files) error {
+			c, err := NewClient(ClientOptions{Files: f})
+			require.NoError(t, err)
+			_, err = shake(t, server.Config(), c.Config())
+			return err
+		}
+		require.NoError(t, connect(good), form)
+		require.ErrorContains(t, connect(bad), "tls: bad certificate", form)
+	}
+}

@@ -188,7 +188,13 @@ func readFile(setting, path string, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", setting, path, err)
 	}
-	return b, nil
+	return WithoutBOM(b), nil
+}
+
+// WithoutBOM returns PEM text without the byte order marks before its blocks. Some editors write one, and
+// pem.Decode then skips the block without an error.
+func WithoutBOM(text []byte) []byte {
+	return bytes.ReplaceAll(text, []byte("\ufeff-----BEGIN "), []byte("-----BEGIN "))
 }
 
 // stamp identifies a state of the files.
