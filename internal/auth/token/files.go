@@ -30,19 +30,22 @@ func (c *Config) loadKeys(mayBeCut []string) (*keySet, error) {
 		return c.loadSecrets()
 	}
 	var keys []key
-	var cut []string
+	var cut, unused []string
 	for _, path := range c.PublicKeys {
-		more, isCut, err := c.loadPublic(path)
+		file, err := c.loadPublic(path)
 		if err != nil {
 			return nil, err
 		}
-		if isCut {
+		if file.cut {
 			if !slices.Contains(mayBeCut, path) {
 				return nil, c.failure("pub-key", path)(errors.New("it is damaged: a PEM block in it is incomplete"))
 			}
 			cut = append(cut, path)
 		}
-		keys = append(keys, more...)
+		if file.unused {
+			unused = append(unused, path)
+		}
+		keys = append(keys, file.keys...)
 	}
 	var private any
 	signer := -1
@@ -70,7 +73,7 @@ func (c *Config) loadKeys(mayBeCut []string) (*keySet, error) {
 		return nil, fmt.Errorf("there are %d keys in %s, and %d at most", len(keys), strings.Join(c.paths(), ", "), maxKeys)
 	}
 	set := newKeySet(keys, signer, private)
-	set.ignored, set.cut = ignored, cut
+	set.ignored, set.cut, set.unused = ignored, cut, unused
 	return set, nil
 }
 
@@ -105,7 +108,7 @@ func (c *Config) loadSecret(option, path string) ([]byte, error) {
 	case len(secret) < leastSecret:
 		return nil, fail(fmt.Errorf("it has %d bytes; a secret of fewer than %d could be guessed", len(secret), leastSecret))
 	}
-	if kind := publicKind(secret); kind != "" {
+	if kind := publicKind(cert.WithoutBOM(secret)); kind != "" {
 		return nil, fail(fmt.Errorf("it holds a %s, which is no secret to sign with %s", kind, c.SignMethod))
 	}
 	return secret, nil
@@ -139,34 +142,60 @@ func publicKind(data []byte) string {
 	return ""
 }
 
-// loadPublic reads a PEM file with public keys, or the key of its first certificate. cut reports
-// whether the file also has an incomplete block.
-func (c *Config) loadPublic(path string) (keys []key, cut bool, err error) {
+// publicFile is the content of a file of public keys.
+type publicFile struct {
+	keys   []key
+	cut    bool // a block is incomplete
+	unused bool // the certificates after the first one are not its chain of issuers
+}
+
+// loadPublic reads a PEM file with public keys and certificates. Only the key of the first certificate counts,
+// because the others are usually its issuers.
+func (c *Config) loadPublic(path string) (file publicFile, err error) {
 	fail := c.failure("pub-key", path)
 	data, err := readFile(path)
 	if err != nil {
-		return nil, false, fail(err)
+		return file, fail(err)
 	}
+	data = cert.WithoutBOM(data)
+	var chain []*x509.Certificate
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		later := len(chain) > 0
+		if block.Type == "CERTIFICATE" && len(chain) < maxKeys {
+			if one, err := x509.ParseCertificate(block.Bytes); err == nil {
+				chain = append(chain, one)
+			}
+		}
+		if later && !strings.HasSuffix(block.Type, "PUBLIC KEY") {
+			continue
+		}
 		public, err := parsePublic(block)
 		if err != nil {
-			return nil, false, fail(err)
+			return file, fail(err)
 		}
 		k, err := publicKey(public, "", c.SignMethod)
 		if err != nil {
-			return nil, false, fail(err)
+			return file, fail(err)
 		}
-		if keys = append(keys, k); block.Type == "CERTIFICATE" {
-			break // the rest of the file is the chain of its issuers
-		}
-		if len(keys) > maxKeys {
-			return nil, false, fail(fmt.Errorf("it holds more than %d keys", maxKeys))
+		if file.keys = append(file.keys, k); len(file.keys) > maxKeys {
+			return file, fail(fmt.Errorf("it holds more than %d keys", maxKeys))
 		}
 	}
-	if len(keys) == 0 {
-		return nil, false, fail(errors.New("there is no PEM block in it"))
+	if len(file.keys) == 0 {
+		return file, fail(errors.New("there is no PEM block in it"))
 	}
-	return keys, cert.CutShort(data), nil
+	file.cut, file.unused = cert.CutShort(data), !isChain(chain)
+	return file, nil
+}
+
+// isChain reports whether each certificate after the first has signed the one before it.
+func isChain(all []*x509.Certificate) bool {
+	for i := 1; i < len(all); i++ {
+		if c := all[i-1]; all[i].CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) != nil {
+			return false
+		}
+	}
+	return true
 }
 
 func parsePublic(block *pem.Block) (any, error) {
@@ -194,7 +223,7 @@ func (c *Config) loadPrivate() (k key, private crypto.Signer, err error) {
 	if err != nil {
 		return k, nil, fail(err)
 	}
-	if private, err = parsePrivate(data); err != nil {
+	if private, err = parsePrivate(cert.WithoutBOM(data)); err != nil {
 		return k, nil, fail(err)
 	}
 	if k, err = publicKey(private.Public(), "", c.SignMethod); err != nil {
@@ -255,7 +284,7 @@ func (c *Config) loadKeySet() (keys []key, ignored []string, err error) {
 	if err != nil {
 		return nil, nil, fail(err)
 	}
-	if keys, ignored, err = parseKeySet(data, c.SignMethod); err != nil {
+	if keys, ignored, err = parseKeySet(bytes.TrimPrefix(data, []byte("\ufeff")), c.SignMethod); err != nil {
 		return nil, nil, fail(err)
 	}
 	return keys, ignored, nil

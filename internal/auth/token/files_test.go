@@ -21,3 +21,24 @@ func TestReload_RefusesACutBundle(t *testing.T) {
 		require.Len(t, must(config.reload(must(config.load()))).keys, 1, "the file was cut at the start")
 	}
 }
+
+func TestLoad_IgnoresByteOrderMarks(t *testing.T) {
+	bom, signer := []byte("\ufeff"), newEd(t)
+	public := writeFile(t, "pub", slices.Concat(bom, pkix1(newEd(t)), bom, pkix1(signer)))
+	private := writeFile(t, "key", slices.Concat(bom, pkcs8(signer)))
+	set := writeFile(t, "jwks", slices.Concat(bom, jwksOf(jwkOf(newEd(t).Public(), nil))))
+	config := must(Parse("jwt,sign-method=EdDSA,pub-key=" + public + ",priv-key=" + private + ",jwks=" + set))
+	loaded, err := config.load()
+	require.NoError(t, err)
+	require.Len(t, loaded.keys, 3)
+	config = must(Parse("jwt,sign-method=HS256,priv-key=" + writeFile(t, "secret", slices.Concat(bom, pkix1(signer)))))
+	_, err = config.load()
+	require.ErrorContains(t, err, "it holds a PUBLIC KEY")
+}
+
+func TestLoad_ReadsPublicKeysAfterACertificate(t *testing.T) {
+	path := writeFile(t, "pub", slices.Concat(certificate(newEd(t)), certificate(newEd(t)), pkcs8(newEd(t)), pkix1(newEd(t))))
+	p, _, logs := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+path)
+	require.Len(t, must(p.config.load()).keys, 2)
+	require.Equal(t, 1, logs.FilterMessageSnippet("ignoring certificates after the first one").Len())
+}

@@ -74,12 +74,15 @@ func (p *signed) describe(set *keySet) []zap.Field {
 	return fields
 }
 
-// warnIgnored logs the unusable keys of the JSON file, in one line. It is called once for each
-// content of the files.
+// warnIgnored logs the unusable keys of the JSON file, in one line, and each file with unused certificates.
+// It is called once for each content of the files.
 func (p *signed) warnIgnored(set *keySet) {
 	const most = 8 // limit of the reasons in one line
 	if n := len(set.ignored); n > 0 {
 		p.logger.Warn("ignoring keys that cannot be used", zap.String("file", p.config.KeySet),
 			zap.Int("ignored", n), zap.Strings("errors", set.ignored[:min(n, most)]))
+	}
+	for _, path := range set.unused {
+		p.logger.Warn("ignoring certificates after the first one; repeat pub-key for each certificate", zap.String("file", path))
 	}
 }

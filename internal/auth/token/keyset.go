@@ -22,6 +22,7 @@ type keySet struct {
 	signer  *key     // the element of keys that matches private
 	private any      // the private key; nil if this member issues no tokens
 	ignored []string // the reason for each unusable key of the JSON file
+	unused  []string // the files of public keys with publicFile.unused
 	cut     []string // the files of public keys that have an incomplete PEM block
 
 	era     *era

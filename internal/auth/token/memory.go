@@ -7,7 +7,8 @@ import (
 )
 
 // Limits of the cache of valid tokens. Only tokens with a valid signature are cached, so the limits
-// are generous: 131,072 tokens and 64 MiB of text, in two halves.
+// are generous: 131,072 tokens and 64 MiB of text, in two halves. Tokens that are used in turn stay only
+// if they fit one half.
 const (
 	memoryShards = 16
 	shardTokens  = 131_072 / memoryShards / 2
