@@ -33,4 +33,10 @@
 //
 // One program can run several members, even of the same cluster. Members of a cluster talk over TCP, so
 // each needs a peer URL. The example starts three members.
+//
+// # Effects on the process
+//
+// This package imports net/http/pprof and expvar, which add their paths below /debug/ to
+// http.DefaultServeMux. A program that serves other hosts should use a mux of its own. While a member hashes
+// passwords or releases memory, it raises GOMAXPROCS for some seconds.
 package embed
