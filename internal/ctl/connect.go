@@ -17,6 +17,7 @@ import (
 	"golang.org/x/term"
 
 	"etcd.alt/client"
+	"etcd.alt/internal/cert"
 )
 
 // connect returns a client for the configured endpoints. The caller closes it.
@@ -180,18 +181,31 @@ func (t *tool) tls(endpoints []string) (*tls.Config, error) {
 			return nil, fmt.Errorf("--cacert: %w", err)
 		}
 		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(text) {
+		if !c.RootCAs.AppendCertsFromPEM(cert.WithoutBOM(text)) {
 			return nil, fmt.Errorf("--cacert: %s: no certificates in it", g.cacert)
 		}
 	}
 	if g.cert != "" {
-		pair, err := tls.LoadX509KeyPair(g.cert, g.key)
+		pair, err := loadKeyPair(g.cert, g.key)
 		if err != nil {
 			return nil, fmt.Errorf("--cert, --key: %w", err)
 		}
 		c.Certificates = []tls.Certificate{pair}
 	}
 	return c, nil
+}
+
+// loadKeyPair is tls.LoadX509KeyPair for files that may have a byte order mark.
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	chain, err := os.ReadFile(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := os.ReadFile(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert.WithoutBOM(chain), cert.WithoutBOM(key))
 }
 
 // credentials returns the user and the password. It asks for the password if it is missing.

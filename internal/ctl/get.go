@@ -2,9 +2,11 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -142,10 +144,10 @@ func (t *tool) getCommand() *cobra.Command {
 		if err := flags.check(t.global.format); err != nil {
 			return err
 		}
+		if *stream {
+			return t.getStream(cmd.Context(), key, options, flags.valOnly)
+		}
 		return t.run(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-			if *stream {
-				return t.getStream(ctx, c, key, options, flags.valOnly)
-			}
 			res, err := c.Get(ctx, key, options...)
 			if err != nil {
 				return err
@@ -157,21 +159,34 @@ func (t *tool) getCommand() *cobra.Command {
 }
 
 // getStream receives a list in parts. In the simple format it prints each part as it arrives; in the other
-// formats it prints the whole list at the end.
-func (t *tool) getStream(ctx context.Context, c *client.Client, key string, options []client.OpOption, valuesOnly bool) error {
+// formats it prints the whole list at the end. --command-timeout limits the wait for each part.
+func (t *tool) getStream(ctx context.Context, key string, options []client.OpOption, valuesOnly bool) error {
+	c, err := t.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	late := time.AfterFunc(t.global.commandTimeout, func() { cancel(context.DeadlineExceeded) })
+	defer late.Stop()
 	whole := &client.GetResponse{}
 	for part, err := range c.GetStream(ctx, key, options...) {
-		if err != nil {
+		late.Stop() // the reader of stdout may be slow
+		switch {
+		case err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded):
+			return context.DeadlineExceeded
+		case err != nil:
 			return err
-		}
-		if t.global.format == "simple" {
+		case t.global.format == "simple":
 			if err := t.show(t.shownGet(part, valuesOnly)); err != nil {
 				return err
 			}
-			continue
+		default:
+			whole.Kvs = append(whole.Kvs, part.Kvs...)
+			whole.Header, whole.More, whole.Count = part.Header, part.More, part.Count
 		}
-		whole.Kvs = append(whole.Kvs, part.Kvs...)
-		whole.Header, whole.More, whole.Count = part.Header, part.More, part.Count
+		late.Reset(t.global.commandTimeout)
 	}
 	if t.global.format == "simple" {
 		return nil

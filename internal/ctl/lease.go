@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/client"
 )
 
@@ -180,16 +181,28 @@ func (t *tool) keepAlive(ctx context.Context, id client.LeaseID) error {
 		return endedBy(ctx, err)
 	}
 	defer c.Close()
-	answers, err := c.KeepAlive(ctx, id)
-	if err != nil {
-		return endedBy(ctx, leaseRefused(err))
-	}
-	for res := range answers {
-		if err := t.show(t.shownKeepAlive(res)); err != nil {
-			return err
+	for {
+		answers, err := c.KeepAlive(ctx, id)
+		if err != nil {
+			return endedBy(ctx, leaseRefused(err))
+		}
+		for res := range answers {
+			if err := t.show(t.shownKeepAlive(res)); err != nil {
+				return err
+			}
+		}
+		// The channel is also closed if no member answers in time, or if the user lacks a permission.
+		short, cancel := context.WithTimeout(ctx, t.global.commandTimeout)
+		_, err = c.KeepAliveOnce(short, id)
+		cancel()
+		if errors.Is(err, errs.LeaseNotFound) {
+			break
+		}
+		if err != nil {
+			return endedBy(ctx, leaseRefused(err))
 		}
 	}
-	if ctx.Err() == nil && t.global.format == "simple" {
+	if t.global.format == "simple" {
 		fmt.Fprintf(t.stdout, "lease %016x expired or revoked.\n", id)
 	}
 	return nil

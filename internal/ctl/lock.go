@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"slices"
 	"syscall"
 
@@ -27,8 +28,8 @@ func (t *tool) lockCommand() *cobra.Command {
 
 The command runs while the lock is held. ETCD_LOCK_KEY has the key of the lock, and
 ETCD_LOCK_REV its creation revision, which is higher for each new owner. Options of
-the command must follow --. The command gets all signals, and etcdctl exits with its
-status. If the lock is lost, the command gets SIGTERM.`,
+the command must follow --. etcdctl passes signals on to the command, and exits with
+its status. If the lock is lost, the command gets SIGTERM.`,
 	}
 	ttl := cmd.Flags().Int("ttl", 10, "TTL in seconds: others get the lock if its owner is silent for that long")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -39,7 +40,7 @@ status. If the lock is lost, the command gets SIGTERM.`,
 			return badArguments("--ttl must be 1 at least")
 		}
 		// runLocked forwards these signals to the command. Until the command starts, a signal only cancels the context.
-		signals := make(chan os.Signal, 2)
+		signals := make(chan os.Signal, 8)
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 		defer signal.Stop(signals)
 		return t.inSession(cmd.Context(), *ttl, errSessionExpired, func(ctx context.Context, s *concurrency.Session) error {
@@ -48,7 +49,7 @@ status. If the lock is lost, the command gets SIGTERM.`,
 				return err
 			}
 			if len(args) > 1 {
-				return t.runLocked(ctx, m, args[1:], signals)
+				return t.runLocked(ctx, s, m, args[1:], signals)
 			}
 			if err := t.showHeld(ctx, s, m.Key(), errSessionExpired); err != nil {
 				return err
@@ -62,33 +63,40 @@ status. If the lock is lost, the command gets SIGTERM.`,
 
 // runLocked runs a command while the lock is held. It returns when the command has ended, even
 // after a signal, because the command needs the lock until then.
-func (t *tool) runLocked(ctx context.Context, m *concurrency.Mutex, command []string, signals <-chan os.Signal) error {
+func (t *tool) runLocked(ctx context.Context, s *concurrency.Session, m *concurrency.Mutex, command []string, signals chan os.Signal) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = t.input, behind(t.stdout), behind(t.stderr)
 	cmd.Env = append(slices.Clip(t.environ), "ETCD_LOCK_KEY="+m.Key(), fmt.Sprintf("ETCD_LOCK_REV=%d", m.Revision()))
+	for _, other := range passedSignals() {
+		if !signal.Ignored(other) { // the command inherits an ignored signal, as under nohup
+			signal.Notify(signals, other)
+		}
+	}
+	// The kernel ties the command to the thread that starts it.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	cmd.SysProcAttr = endWithParent()
 	if err := cmd.Start(); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
-	over := ctx.Done()
+	lost := s.Done() // ctx does not show the loss after a signal has ended it
 	for {
 		select {
 		case err := <-ended:
 			return statusOf(err)
-		case s := <-signals:
-			// A terminal sends SIGINT to the command directly, so do not forward it in that case.
-			if s != os.Interrupt || !t.onTerminal() {
-				_ = cmd.Process.Signal(s) // the command may have ended
+		case got := <-signals:
+			// A terminal sends the signals of its keys to the command directly.
+			if typed := got == os.Interrupt || got == syscall.SIGQUIT; !typed || !t.onTerminal() {
+				_ = cmd.Process.Signal(got) // the command may have ended
 			}
-		case <-over:
-			over = nil
-			if errors.Is(context.Cause(ctx), errSessionExpired) {
-				_ = cmd.Process.Signal(syscall.SIGTERM)
-			}
+		case <-lost:
+			lost = nil
+			_ = cmd.Process.Signal(syscall.SIGTERM)
 		}
 	}
 }

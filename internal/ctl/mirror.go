@@ -49,6 +49,7 @@ type mirror struct {
 	newPrefix string
 	maxOps    int // limit of operations per transaction
 	copied    atomic.Int64
+	next      int64     // all changes before this revision were written; 0 during the initial copy
 	bar       *progress // progress of the initial copy
 }
 
@@ -65,7 +66,8 @@ func (t *tool) makeMirrorCommand() *cobra.Command {
 		Short: "Copy keys to another cluster, and follow their changes",
 		Long: `Copy the keys of --endpoints to the cluster at <destination>, and then all their
 changes, until a signal arrives. The number of copied keys is printed every 30 s.
-Leases are not copied. Existing keys at the destination are kept.`,
+Leases are not copied. A key that the destination also has is overwritten, and loses
+its lease there. Other keys of the destination are kept.`,
 	}
 	f := cmd.Flags()
 	m := &mirror{}
@@ -138,13 +140,19 @@ func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 	defer stop()
 	watching, end := context.WithCancel(ctx)
 	defer end()
-	if rev > 0 {
+	defer func() {
+		if m.next > 0 {
+			fmt.Fprintf(t.stderr, "To continue the mirror, add --rev %d\n", m.next)
+		}
+	}()
+	if m.next = rev; rev > 0 {
 		return endedBy(ctx, m.follow(ctx, m.from.Watch(watching, m.prefix, client.WithPrefix(), client.WithRev(rev))))
 	}
 	source := mirrors.NewSyncer(m.from, m.prefix, 0)
 	if err := m.copyAll(ctx, source); err != nil {
 		return endedBy(ctx, err)
 	}
+	m.next = source.Revision() + 1
 	return endedBy(ctx, m.follow(ctx, source.SyncUpdates(watching)))
 }
 
@@ -184,7 +192,7 @@ func (m *mirror) follow(ctx context.Context, changes client.WatchChan) error {
 				if err := m.write(ctx, ops); err != nil {
 					return err
 				}
-				ops, revision = nil, e.Kv.ModRevision
+				ops, revision, m.next = nil, e.Kv.ModRevision, e.Kv.ModRevision
 				clear(places)
 			}
 			next := m.put(e.Kv)
@@ -201,6 +209,7 @@ func (m *mirror) follow(ctx context.Context, changes client.WatchChan) error {
 		if err := m.write(ctx, ops); err != nil {
 			return err
 		}
+		m.next = max(m.next, revision+1)
 	}
 	return errors.New("the watch has ended")
 }
