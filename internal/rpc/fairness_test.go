@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/stretchr/testify/require"
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -229,4 +231,38 @@ func TestDrainIdle(t *testing.T) {
 	p.fr.WritePing(true, d)
 	p.push()
 	p.wantEnd()
+}
+
+// The socket is slower than the server, and small replies always fill the output buffer.
+func TestEventsBesideSmallReplies(t *testing.T) {
+	h := start(t)
+	p := rawDial(t, h, window(1<<30))
+	p.fr.WriteWindowUpdate(0, 1<<30)
+	p.headers(1, "Bidi", false)
+	p.alive(3)
+	require.NoError(t, h.theConn().nc.(*net.TCPConn).SetWriteBuffer(64<<10))
+	require.NoError(t, p.nc.(*net.TCPConn).SetReadBuffer(128<<10))
+	id := uint32(3)
+	ask := func() {
+		id += 2
+		p.call(id, "Size", "8000")
+		p.push()
+	}
+	for range 100 {
+		ask()
+	}
+	for replies := 0; ; replies++ {
+		e := p.until("a reply", func(e event) bool { return e.typ == http2.FrameData })
+		if e.id == 1 {
+			return
+		}
+		require.Less(t, replies, 1500, "the stream gets no data")
+		if replies == 300 {
+			p.data(1, message("event"), false)
+		}
+		ask()
+		if replies%10 == 0 {
+			time.Sleep(time.Millisecond) // a slow network
+		}
+	}
 }

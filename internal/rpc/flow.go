@@ -143,10 +143,11 @@ func (c *Conn) nextTurnLocked() (call *Call, allow int64) {
 }
 
 // pumpLocked moves queued DATA into the output buffer, one frame per turn, as far as the
-// client's windows and outTarget allow.
+// client's windows and outTarget allow. Small replies are written to that buffer directly. They do not count
+// against outTarget, or a client with many small calls would get no data of its streams.
 func (c *Conn) pumpLocked() {
 	o := &c.mu.out
-	for o.queued > 0 && len(o.out) < outTarget {
+	for limit := len(o.out) + outTarget; o.queued > 0 && len(o.out) < limit; {
 		call, allow := c.nextTurnLocked()
 		if call == nil {
 			return

@@ -85,7 +85,7 @@ const (
 	maxFrame      = 16384     // for received and sent frames
 	connReserve   = 16384     // connection window that bulk replies leave free; see reserveStall
 	bulkSize      = 16384     // a longer queue is bulk
-	outTarget     = 64 << 10  // queued DATA is moved to the output buffer up to this size
+	outTarget     = 64 << 10  // so much queued DATA is moved to the output buffer at once
 	firstBuffer   = 4 << 10   // the read buffer of a connection without input yet
 	readBuffer    = 32 << 10  // the read buffer of an active connection
 	keepBuffer    = 256 << 10 // larger buffers are not reused
