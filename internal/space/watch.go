@@ -41,6 +41,7 @@ type Watch struct {
 
 	low       atomic.Bool
 	allowance atomic.Int64           // bytes that may be written until the next Look
+	forFiles  atomic.Int64           // further bytes for which only the data directory has room
 	trouble   atomic.Pointer[string] // the result of Trouble
 }
 
@@ -75,11 +76,13 @@ func (w *Watch) Admit(bytes int64) bool {
 // accepted.
 func (w *Watch) AdmitFiles(bytes int64) bool {
 	for {
-		left := w.allowance.Load()
-		if w.low.Load() || left < bytes {
+		left, further := w.allowance.Load(), w.forFiles.Load()
+		shared := max(bytes-further, 0)
+		if w.low.Load() || left < shared {
 			return false
 		}
-		if w.allowance.CompareAndSwap(left, left-bytes) {
+		if w.allowance.CompareAndSwap(left, left-shared) {
+			w.forFiles.Add(shared - bytes)
 			return true
 		}
 	}
@@ -131,6 +134,11 @@ func (w *Watch) Look(stored int64) {
 		rooms = append(rooms, log)
 	}
 	w.decide(rooms)
+	further := int64(0)
+	if okData && okLog { // the log may have a smaller disk of its own
+		further = max(data.free-data.plan.Low-(log.free-log.plan.Low), 0)
+	}
+	w.forFiles.Store(further)
 	w.data = data
 }
 

@@ -254,3 +254,13 @@ func TestFits_RefusesOnlyLargeFiles(t *testing.T) {
 	looks(w, 1)
 	require.False(t, w.AdmitFiles(1))
 }
+
+func TestFits_IgnoresASmallDiskOfTheLog(t *testing.T) {
+	d, w, _ := world(t)
+	d.total["/data"] = 100 * size
+	looks(w, 1)
+	require.True(t, w.AdmitFiles(60*size))
+	require.False(t, w.AdmitFiles(60*size), "the first files are counted")
+	require.True(t, w.Admit(1))
+	require.False(t, w.Admit(size), "the log has no room for that")
+}
