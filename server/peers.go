@@ -80,6 +80,7 @@ func newPeers(m *Member) (*peers, error) {
 		Gone:            p.gone,
 		OpenSnapshot:    p.openSnapshot,
 		ReceiveSnapshot: p.receiveSnapshot,
+		DropSnapshot:    func(msg *raftpb.Message) { m.state.Drop(msg.GetSnapshot().GetMetadata()) },
 	})
 	if err != nil {
 		return nil, err
@@ -157,13 +158,7 @@ func (p *peers) close() {
 }
 
 // deliver passes a message of another member to the replica.
-func (p *peers) deliver(m *raftpb.Message) error {
-	err := p.m.replica.Deliver(m)
-	if err != nil && m.GetType() == raftpb.MsgSnap {
-		p.m.state.Drop(m.GetSnapshot().GetMetadata())
-	}
-	return err
-}
+func (p *peers) deliver(m *raftpb.Message) error { return p.m.replica.Deliver(m) }
 
 // gone is called when another member answers that this one was removed. This member may have
 // been cut off before it could apply its removal. The replica ends, and fails the calls that

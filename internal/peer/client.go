@@ -35,6 +35,7 @@ type ClientConfig struct {
 type Client struct {
 	http    *http.Client
 	cluster uint64
+	bulk    time.Duration // bounds each read of a state
 }
 
 // NewClient returns a Client. It does not connect until the first call.
@@ -42,7 +43,7 @@ func NewClient(cfg ClientConfig) *Client {
 	if cfg.DialTimeout == 0 {
 		cfg.DialTimeout = 2 * time.Second
 	}
-	return &Client{http: dialer{tls: cfg.TLS, timeout: cfg.DialTimeout, local: cfg.LocalAddr}.client(0, usual.post), cluster: cfg.ClusterID}
+	return &Client{http: dialer{tls: cfg.TLS, timeout: cfg.DialTimeout, local: cfg.LocalAddr}.client(0, usual.post), cluster: cfg.ClusterID, bulk: usual.bulk}
 }
 
 // Close closes idle connections.

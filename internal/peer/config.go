@@ -65,6 +65,9 @@ type Config struct {
 	// m is delivered. upstream is true if the sender runs upstream's etcd. An error from reading body means
 	// that the sender did not finish. ReceiveSnapshot may take long.
 	ReceiveSnapshot func(m *raftpb.Message, body io.Reader, upstream bool) error
+	// DropSnapshot, if set, deletes the state that ReceiveSnapshot has stored. It is called if m is not delivered
+	// after all, or if Deliver fails.
+	DropSnapshot func(m *raftpb.Message)
 }
 
 // withDefaults sets the fields that have defaults.

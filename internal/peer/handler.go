@@ -281,6 +281,12 @@ func (t *Transport) receive(ours string, from uint64, l *link, m *raftpb.Message
 	if err := t.cfg.ReceiveSnapshot(m, body, ours == ""); err != nil {
 		return save(err)
 	}
+	delivered := false
+	defer func() {
+		if !delivered && t.cfg.DropSnapshot != nil {
+			t.cfg.DropSnapshot(m)
+		}
+	}()
 	// ReceiveSnapshot must have read everything that the sender sent.
 	if n, err := io.Copy(io.Discard, body); err != nil {
 		return save(err)
@@ -290,6 +296,7 @@ func (t *Transport) receive(ours string, from uint64, l *link, m *raftpb.Message
 	if err := t.cfg.Deliver(m); err != nil {
 		return process(err)
 	}
+	delivered = true
 	return http.StatusNoContent, ""
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -50,12 +51,66 @@ func (m Management) serveState(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerIndex, strconv.FormatUint(at.GetIndex(), 10))
 	w.Header().Set(headerTerm, strconv.FormatUint(at.GetTerm(), 10))
 	w.Header().Set("Content-Type", "application/octet-stream")
-	_, _ = io.Copy(w, content) // the receiver detects a truncated copy
+	to := timedWriter{w}
+	defer to.limit(time.Time{}) // the connection may be used again
+	_, _ = io.Copy(to, content) // the receiver detects a truncated copy
+}
+
+// timedWriter is a response with a timeout for each write.
+type timedWriter struct{ w http.ResponseWriter }
+
+func (t timedWriter) limit(deadline time.Time) {
+	_ = http.NewResponseController(t.w).SetWriteDeadline(deadline) // without it the write has no limit
+}
+
+// Write implements io.Writer.
+func (t timedWriter) Write(b []byte) (int, error) {
+	t.limit(time.Now().Add(usual.bulk))
+	return t.w.Write(b)
+}
+
+// copyTimeout bounds the wait for the first byte of a state. The member checks its whole copy before that.
+const copyTimeout = 10 * time.Minute
+
+// errStalled is the error of a transfer in which the other member sends nothing.
+var errStalled = errors.New("the member has sent nothing for too long")
+
+// timedBody is the body of an answer with a timeout for each read.
+type timedBody struct {
+	io.ReadCloser
+	cancel  context.CancelCauseFunc // ends the request
+	late    *time.Timer             // calls cancel
+	timeout time.Duration
+}
+
+// Read implements io.Reader.
+func (b *timedBody) Read(p []byte) (int, error) {
+	b.late.Reset(b.timeout)
+	defer b.late.Stop()
+	return b.ReadCloser.Read(p)
+}
+
+// Close implements io.Closer.
+func (b *timedBody) Close() error {
+	defer b.cancel(nil)
+	return b.ReadCloser.Close()
 }
 
 // State asks a member for its state. The member sends it only while a CORRUPT alarm is raised for
-// the requesting member (from). The caller closes the content.
+// the requesting member (from). The caller closes the content. A read of it fails if the member stalls.
 func (c *Client) State(ctx context.Context, url string, from uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	late := time.AfterFunc(copyTimeout, func() { cancel(errStalled) })
+	defer late.Stop()
+	at, body, err := c.requestState(ctx, url, from)
+	if err != nil {
+		cancel(nil)
+		return nil, nil, err
+	}
+	return at, &timedBody{body, cancel, late, c.bulk}, nil
+}
+
+func (c *Client) requestState(ctx context.Context, url string, from uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+pathState, nil)
 	if err != nil {
 		return nil, nil, fmt.Errorf("peer: %w", err)

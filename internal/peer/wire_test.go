@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -151,7 +152,8 @@ func TestRecordedPostIsWhatWeSend(t *testing.T) {
 }
 
 func TestHandler_ChecksRequestsInOrder(t *testing.T) {
-	n := start(t, 1, listen(t, "127.0.0.1:0"))
+	var dropped atomic.Int64
+	n := start(t, 1, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) { c.DropSnapshot = func(*raftpb.Message) { dropped.Add(1) } })
 	require.NoError(t, n.Add(2, []string{"http://127.0.0.1:1"}))
 	n.removed.Store(3)
 	n.receive = func(*raftpb.Message, io.Reader) error { return nil }
@@ -235,6 +237,7 @@ func TestHandler_ChecksRequestsInOrder(t *testing.T) {
 	}
 	http.DefaultTransport.(*http.Transport).CloseIdleConnections()
 	require.EqualValues(t, 3, n.got.Load(), "a heartbeat and two snapshots")
+	require.EqualValues(t, 1, dropped.Load(), "the snapshot with a byte too many")
 }
 
 // clusterOf is the cluster of members-join, before n4 is a voter.
