@@ -46,7 +46,9 @@ func TestGetStream_WaitsForASlowReader(t *testing.T) {
 
 func TestLeaseKeepAlive_DoesNotReportARefusalAsExpiry(t *testing.T) {
 	l := listen(t)
-	fakeMember(t, func(string) (proto.Message, error) { return nil, status.Error(codes.PermissionDenied, "etcdserver: permission denied") }, l)
+	fakeMember(t, func(string) (proto.Message, error) {
+		return nil, status.Error(codes.PermissionDenied, "etcdserver: permission denied")
+	}, l)
 	out, bad := etcdctl(t, exitConnection, "--endpoints", l.Addr().String(), "lease", "keep-alive", "1")
 	require.Empty(t, out)
 	require.Contains(t, bad, "Error: etcdserver: permission denied")

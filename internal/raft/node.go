@@ -94,9 +94,11 @@ type Node struct {
 
 	activity  activity
 	uncounted uncounted
-	ahead     uint64            // a member that has acknowledged entries which this leader has not sent
-	sending   uint64            // the receiver of a snapshot, until it has caught up to the snapshot's index
-	receiver  uint64            // the member that the last offered snapshot was sent to
+	ahead     uint64   // a member that has acknowledged entries which this leader has not sent
+	sending   uint64   // the receiver of a snapshot, until it has caught up to the snapshot's index
+	receiver  uint64   // the member that the last offered snapshot was sent to
+	failed    []uint64 // members with a failed snapshot of which the library does not know yet
+	repeats   repeats
 	removals  []*raftpb.Message // final appends for members that were just removed; see RemovalMessages
 }
 
@@ -184,6 +186,8 @@ func New(c Config) (*Node, error) {
 // Tick advances the logical clock.
 func (n *Node) Tick() {
 	n.activity.now++
+	n.repeats = n.repeats[:0]
+	n.reportFailed()
 	n.raw.Tick()
 }
 

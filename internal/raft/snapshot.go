@@ -1,6 +1,8 @@
 package raft
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -46,26 +48,39 @@ func (n *Node) Withdraw() bool {
 // Pinned returns the entry after which the log is kept for a snapshot, 0 for none.
 func (n *Node) Pinned() uint64 { return n.log.pin }
 
-// ReportSnapshot reports whether a MsgSnap has reached its member.
+// ReportSnapshot reports whether a MsgSnap has reached its member. After a failure the member gets no other
+// snapshot while another member waits for one. Otherwise a member with a full disk could take every copy.
 func (n *Node) ReportSnapshot(id uint64, ok bool) {
-	status := raft.SnapshotFinish
-	if !ok {
-		status = raft.SnapshotFailure
+	if ok {
+		n.raw.ReportSnapshot(id, raft.SnapshotFinish)
+		return
 	}
-	n.raw.ReportSnapshot(id, status)
-	if id == n.sending && !ok {
+	if id == n.sending {
 		n.sending, n.log.pin = 0, 0
 	}
+	n.failed = append(n.failed, id)
+	n.reportFailed()
+}
+
+// reportFailed passes failed snapshots on to the library, unless another member waits for a snapshot. Until
+// then the library does not ask for another one.
+func (n *Node) reportFailed() {
+	if len(n.failed) == 0 || slices.ContainsFunc(n.Progress(), func(p Progress) bool { return p.Active && p.lost }) {
+		return
+	}
+	n.raw.ReportSnapshot(n.failed[0], raft.SnapshotFailure)
+	n.failed = n.failed[1:]
 }
 
 // Unpin stops keeping the log for a snapshot if its receiver has caught up to its index, needs
-// another snapshot or is not active, or if this member does not lead any more.
+// another snapshot or is not active, or if this member does not lead any more. During the transfer the
+// receiver need not be active, unless another member waits for a snapshot.
 func (n *Node) Unpin() {
 	if n.sending == 0 {
 		return
 	}
 	for _, p := range n.Progress() {
-		if p.ID == n.sending && p.Active && p.Match < n.log.pin && !p.lost {
+		if p.ID == n.sending && (p.Active || p.receiving && !n.log.wanted) && p.Match < n.log.pin && !p.lost {
 			return
 		}
 	}
@@ -80,5 +95,6 @@ func (n *Node) LetGo() { n.sending, n.log.pin = 0, 0 }
 func (n *Node) sent(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgSnap {
 		n.sending, n.receiver = m.GetTo(), m.GetTo()
+		n.failed = slices.DeleteFunc(n.failed, func(id uint64) bool { return id == m.GetTo() })
 	}
 }

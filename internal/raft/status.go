@@ -68,6 +68,8 @@ type Progress struct {
 	// lost means that the member needs entries that this leader has forgotten, and that no
 	// snapshot is on its way to it.
 	lost bool
+	// receiving means that a snapshot was sent to the member, and the transfer has not ended.
+	receiving bool
 	// next is the entry that is sent to the member next.
 	next uint64
 }
@@ -83,7 +85,7 @@ func (n *Node) Progress() []Progress {
 		all = append(all, Progress{
 			ID: id, Match: p.Match, Active: id == n.id || n.activity.recent(id), Learner: kind == raft.ProgressTypeLearner,
 			lost: p.State != tracker.StateSnapshot && p.Next <= n.log.prevIndex,
-			next: p.Next,
+			next: p.Next, receiving: p.State == tracker.StateSnapshot,
 		})
 	})
 	slices.SortFunc(all, func(a, b Progress) int { return cmp.Compare(a.ID, b.ID) })

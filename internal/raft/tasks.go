@@ -73,6 +73,9 @@ func (n *Node) collect() {
 			case raft.LocalApplyThread:
 				n.out.Applies = append(n.out.Applies, &Apply{Entries: m.GetEntries(), responses: m.GetResponses()})
 			default:
+				if n.repeats.has(m) {
+					continue
+				}
 				n.concealCommit(m)
 				n.sent(m)
 				n.ready = n.gate.pass(n.ready, []*raftpb.Message{m})

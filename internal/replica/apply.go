@@ -129,6 +129,9 @@ func (r *Core) finish(a *raft.Apply, o outcome) error {
 		r.removal = o.removal
 		r.answerRemoval()
 	}
+	if len(r.relayed.messages) > 0 {
+		r.offerAt = true // raft may have room for them now
+	}
 	if conf != nil {
 		r.offerAt = true // retry a change that was held for this one, and the proposals behind it
 		if r.c.OnConfChange != nil {

@@ -33,12 +33,13 @@ type Core struct {
 	startedAt uint64 // commit index at start: clients are served once it is applied
 	served    bool
 
-	held     []proposal // not accepted by raft: there is no leader, or it is changing
-	relayed  relayed
-	offerAt  bool // held and relayed may be proposed again
-	away     away
-	ledSince int64 // tick at which the present leader was first seen in its term
-	reads    reads
+	held      []proposal // not accepted by raft: there is no leader, or it is changing
+	relayed   relayed
+	forwarded forwarded
+	offerAt   bool // held and relayed may be proposed again
+	away      away
+	ledSince  int64 // tick at which the present leader was first seen in its term
+	reads     reads
 
 	appends  appends
 	applying int           // apply tasks on the apply goroutine or in r.waiting
@@ -186,6 +187,9 @@ func (r *Core) step() error {
 	node := r.c.Node
 	for _, id := range r.in.lost {
 		node.ReportUnreachable(id)
+		if id == node.Status().Leader {
+			r.forwarded = forwarded{} // the batches may be lost
+		}
 	}
 	for _, s := range r.in.sent {
 		r.snapshotSent(s)

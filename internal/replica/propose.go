@@ -8,18 +8,19 @@ import (
 	"etcd.alt/api/errs"
 )
 
-// wantsProposals reports whether the loop takes proposals from the inbox. While two batches are
-// being written, new proposals gather into a third. While the unapplied entries exceed
-// maxLogBytes, or proposals are held, new ones stay in the inbox, which is bounded.
+// wantsProposals reports whether the loop takes proposals from the inbox. While two tasks are being written, new
+// proposals gather into one batch for each sync. While the unapplied entries exceed maxLogBytes, the forwarded
+// proposals exceed maxForwardedBytes, or proposals are held, new ones stay in the inbox, which is bounded.
 func (r *Core) wantsProposals() bool {
-	if r.appends.running >= 2 || len(r.held) > 0 {
+	if r.appends.running >= 2 && r.appends.proposed || len(r.held) > 0 {
 		return false
 	}
-	return r.c.Node.UnappliedBytes() <= maxLogBytes
+	return r.c.Node.UnappliedBytes() <= maxLogBytes && !r.forwardsTooMuch()
 }
 
 // propose registers the callers of the batch and offers the proposals to raft.
 func (r *Core) propose() {
+	r.appends.proposed = true
 	r.calls.add(r.in.proposals)
 	r.offer(r.in.proposals)
 }
@@ -54,6 +55,7 @@ func (r *Core) offer(proposals []proposal) {
 			r.held = append([]proposal(nil), proposals...)
 			return
 		}
+		r.noteForwarded(proposals[:n])
 		proposals = proposals[n:]
 	}
 }

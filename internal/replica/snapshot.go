@@ -127,6 +127,8 @@ type checkpoint struct {
 	offered int64  // tick at which it was offered
 	pause   int64  // tick before which no other copy is made
 	wait    int64  // ticks of the last pause; 0 after a success
+	// catchingUp is the member that got the last snapshot, until it is nearly up to date; 0 for none.
+	catchingUp uint64
 }
 
 // failed delays the next copy. The delay doubles with each consecutive failure, within [least, most] ticks.
@@ -181,7 +183,7 @@ func (r *Core) snapshotSent(s snapshotSent) {
 		r.discard()
 	}
 	if s.ok {
-		r.copy.wait = 0
+		r.copy.wait, r.copy.catchingUp = 0, s.to
 	} else {
 		r.copy.failed(r.now, r.c.RetryTicks, r.c.RequestTicks)
 	}

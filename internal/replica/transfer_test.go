@@ -32,14 +32,14 @@ type atOnce struct {
 
 func (s *atOnce) Checkpoint() { s.core.MakeCheckpoint() }
 
-// A snapshot is on its way to member 3. The transfer of an earlier one to member 2, which is cut off,
-// fails only now. The copy for member 3 must stay.
-func TestSnapshots_LateFailureOfAnotherTransfer(t *testing.T) {
+// sendingSnapshot returns a leader with a snapshot on its way to member 3, and a function that passes a message to it.
+func sendingSnapshot(t *testing.T, electionTicks int) (*Core, *copying, func(*raftpb.Message)) {
+	t.Helper()
 	start := wal.Position{Index: 5, Term: 3}
 	hard := &raftpb.HardState{Term: proto.Uint64(3), Commit: proto.Uint64(5)}
 	log, err := wal.Create(wal.Options{FS: vfs.NewMem(), Dir: "log", ClusterID: 1, MemberID: 1}, start, hard)
 	require.NoError(t, err)
-	node, err := raft.New(raft.Config{ID: 1, ElectionTicks: 1000, HeartbeatTicks: 1, PrevIndex: 5, PrevTerm: 3, HardState: hard, Applied: 5, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}})
+	node, err := raft.New(raft.Config{ID: 1, ElectionTicks: electionTicks, HeartbeatTicks: 1, PrevIndex: 5, PrevTerm: 3, HardState: hard, Applied: 5, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}})
 	require.NoError(t, err)
 	require.NoError(t, node.Campaign())
 	state, stages, snapshots := &copying{}, &atOnce{}, 0
@@ -71,7 +71,25 @@ func TestSnapshots_LateFailureOfAnotherTransfer(t *testing.T) {
 		receive(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(3)})
 	}
 	require.Equal(t, 1, snapshots)
+	return core, state, receive
+}
 
+// The receiver sends no raft message for several election timeouts, but the transfer goes on.
+func TestSnapshots_SurviveASilentReceiver(t *testing.T) {
+	core, state, receive := sendingSnapshot(t, 10)
+	for range 100 {
+		core.Tick()
+		receive(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(2)})
+	}
+	require.True(t, core.Status().IsLeader)
+	require.Empty(t, state.discarded)
+	require.NotZero(t, core.c.Node.Pinned())
+}
+
+// The transfer of an earlier snapshot to member 2, which is cut off, fails only now. The copy for member 3
+// must stay.
+func TestSnapshots_LateFailureOfAnotherTransfer(t *testing.T) {
+	core, state, _ := sendingSnapshot(t, 1000)
 	core.ReportSnapshot(2, false)
 	require.NoError(t, core.Turn())
 	require.Empty(t, state.discarded)

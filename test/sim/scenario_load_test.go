@@ -1,0 +1,143 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"etcd.alt/api/errs"
+)
+
+// entryBytes returns the size of the entries in an append.
+func entryBytes(m *raftpb.Message) (n int) {
+	for _, e := range m.GetEntries() {
+		n += len(e.GetData())
+	}
+	return n
+}
+
+// The leader writes far more than it keeps for a slow follower while the snapshot is installed.
+func TestSnapshot_ReceiverCatchesUpWithLargeEntries(t *testing.T) {
+	c, leader, id := behind(t)
+	third := c.holdInstall()
+	for range 10 {
+		c.put(leader, id, 12, 1<<20)
+		c.tick()
+	}
+	third.hold = false
+	passed := 0
+	c.lose = func(m *raftpb.Message) bool { // the link carries 8 MiB in a tick
+		if m.GetTo() == 3 {
+			passed += entryBytes(m)
+		}
+		return m.GetTo() == 3 && entryBytes(m) > 0 && passed > 8<<20
+	}
+	for range 60 {
+		passed = 0
+		c.tick()
+	}
+	require.Equal(t, leader.node.Status().Applied, third.node.Status().Applied)
+	require.Equal(t, 1, c.snapped)
+	require.Less(t, leader.node.LogBytes(), int64(32<<20))
+}
+
+func TestSnapshot_ReadsDoNotRepeatAppendsToItsReceiver(t *testing.T) {
+	c, leader, id := behind(t)
+	c.holdInstall()
+	c.put(leader, id, 2, 512<<10)
+	c.tick()
+	sent := 0
+	c.lose = func(m *raftpb.Message) bool {
+		sent += entryBytes(m)
+		return false
+	}
+	var reads count
+	for range 50 {
+		require.NoError(t, leader.core.Read(&reads))
+		c.settle()
+	}
+	require.EqualValues(t, 50, reads.n.Load())
+	require.LessOrEqual(t, sent, 2<<20)
+}
+
+// Member 4 refuses all snapshots, and raft asks for it first.
+func TestSnapshot_ARefusingMemberDoesNotTakeEveryCopy(t *testing.T) {
+	c := newSites(t, 5, false)
+	leader, id := c.elect(1), uint64(1000)
+	c.down[4], c.down[5] = true, true
+	for i := range 28 {
+		if i < 3 {
+			c.put(leader, &id, 4000, 1)
+		}
+		c.tick()
+	}
+	c.down[4], c.down[5] = false, false
+	c.lose = func(m *raftpb.Message) bool { return m.GetTo() == 4 && m.GetType() == raftpb.MsgSnap }
+	for range 200 {
+		c.tick()
+	}
+	require.Equal(t, leader.node.Status().Applied, c.all[5].node.Status().Applied)
+	c.lose = nil
+	for range 200 {
+		c.tick()
+	}
+	require.Equal(t, leader.node.Status().Applied, c.all[4].node.Status().Applied)
+}
+
+// The appends of the leader arrive faster than the third member syncs them.
+func TestProposals_LeaveAFollowerWithASlowDisk(t *testing.T) {
+	c := newSites(t, 3, false)
+	leader, third, id := c.elect(1), c.all[3], uint64(1000)
+	third.s.inPlace = false
+	c.down[3] = true // this test does the member's work
+	var own count
+	for round := range 5 {
+		syncing := third.s.appends
+		third.s.appends = nil
+		for range 3 {
+			id++
+			require.NoError(t, leader.core.Propose(id, putData(id, "k", 1), &count{}))
+			require.NoError(t, leader.core.Turn())
+			for _, m := range leader.sent {
+				if m.GetTo() == 3 {
+					require.NoError(t, third.core.Receive(m))
+					require.NoError(t, third.core.Turn())
+				}
+			}
+			c.settle()
+		}
+		if round == 1 {
+			require.NoError(t, third.core.Propose(1, putData(1, "own", 1), &own))
+		}
+		if len(syncing) > 0 {
+			third.core.WriteLog(syncing)
+		}
+		require.NoError(t, third.core.Turn())
+	}
+	require.True(t, slices.ContainsFunc(third.sent, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgProp }))
+}
+
+// A follower gets more than the leader accepts while nothing is committed.
+func TestProposals_ABurstAtAFollowerIsNotDropped(t *testing.T) {
+	c := newSites(t, 3, false)
+	c.elect(1)
+	c.lose = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgApp }
+	var done count
+	accepted := 0
+	for id := range uint64(90) {
+		if err := c.all[2].core.Propose(1000+id, putData(1000+id, "k", 1<<20), &done); err != nil {
+			require.ErrorIs(t, err, errs.TooManyRequests)
+			continue
+		}
+		accepted++
+		c.settle()
+	}
+	c.lose = nil
+	for range 20 {
+		c.tick()
+	}
+	require.EqualValues(t, accepted, done.n.Load())
+	require.Zero(t, done.failed.Load())
+}
