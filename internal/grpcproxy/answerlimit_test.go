@@ -157,3 +157,33 @@ func TestKeepAlive_ALeaseThatWaitsHoldsUpNoOther(t *testing.T) {
 	require.NoError(t, answers[1].RecvMsg(&renewed))
 	require.Equal(t, int64(other), renewed.ID)
 }
+
+// The member fails the shared stream, and is slow on the others.
+func TestKeepAlive_RetriesTheLeasesOfAStreamTogether(t *testing.T) {
+	t.Parallel()
+	var open, most atomic.Int64
+	r := to(t, fakeMember(t, func(s grpc.ServerStream) error {
+		var request etcdserverpb.LeaseKeepAliveRequest
+		if err := s.RecvMsg(&request); err != nil {
+			return err
+		}
+		if n := open.Add(1); n > most.Load() {
+			most.Store(n)
+		}
+		time.Sleep(200 * time.Millisecond)
+		open.Add(-1)
+		return s.SendMsg(&etcdserverpb.LeaseKeepAliveResponse{ID: request.ID, TTL: 60}) // and the stream ends
+	}))
+	s, err := r.conn.NewStream(r.ctx, bidi, keepAlivePath)
+	require.NoError(t, err)
+	const leases = 20
+	for id := range int64(leases) {
+		require.NoError(t, s.SendMsg(&etcdserverpb.LeaseKeepAliveRequest{ID: id + 1}))
+	}
+	for id := range int64(leases) {
+		var renewed etcdserverpb.LeaseKeepAliveResponse
+		require.NoError(t, s.RecvMsg(&renewed))
+		require.Equal(t, id+1, renewed.ID)
+	}
+	require.Greater(t, most.Load(), int64(1))
+}

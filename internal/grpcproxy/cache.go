@@ -36,6 +36,9 @@ type cache struct {
 	// writes is a ring buffer: write n is at n%keptWrites. It holds the writes with forgotten < n <= number.
 	writes            [keptWrites]keyRange
 	number, forgotten uint64
+	// revision is the highest one in the answers to recent writes, and wrote the time of that answer.
+	revision int64
+	wrote    time.Time
 }
 
 // question is a range request of an identity.
@@ -50,6 +53,7 @@ type cached struct {
 	keys   keyRange
 	at     time.Time // when the question was sent
 	number uint64
+	least  int64 // an answer with a lower revision comes from a member that lacks an earlier write
 }
 
 // keyRange is the key and range end of a request. An empty end means one key, and "\x00" no upper bound.
@@ -84,7 +88,11 @@ func (c *cache) ask(q question, keys keyRange) (answer raw, asked cached) {
 		}
 		c.drop(q, had)
 	}
-	return nil, cached{keys: keys, at: now, number: c.number}
+	asked = cached{keys: keys, at: now, number: c.number}
+	if now.Sub(c.wrote) < freshness {
+		asked.least = c.revision
+	}
+	return nil, asked
 }
 
 // unchanged reports whether no write after had.number overlaps the answer's keys. If so, it advances had.number.
@@ -108,7 +116,7 @@ func (c *cache) drop(q question, had *cached) {
 
 // store caches the answer of a member. asked is the result of ask.
 func (c *cache) store(q question, asked cached, answer raw) {
-	if len(answer) > cachedAnswer {
+	if len(answer) > cachedAnswer || revisionOf(answer) < asked.least {
 		return
 	}
 	c.mu.Lock()
@@ -147,13 +155,18 @@ func (c *cache) size() int {
 }
 
 // changed invalidates the answers that a request may have changed. It is called for failed requests too, because a
-// failed write may still be applied. request is nil if it was not kept, which invalidates all answers.
-func (c *cache) changed(path string, request []byte) {
+// failed write may still be applied. request is nil if it was not kept, which invalidates all answers. revision is
+// that of the answer, 0 for none.
+func (c *cache) changed(path string, request []byte, revision int64) {
 	if path == rangePath {
 		return
 	}
 	c.mu.Lock()
-	idle := c.now().Sub(c.asked) >= freshness
+	now := c.now()
+	if revision > c.revision || now.Sub(c.wrote) >= freshness { // a restore may lower the revision
+		c.revision, c.wrote = revision, now
+	}
+	idle := now.Sub(c.asked) >= freshness
 	if idle {
 		c.number++
 		c.forgotten = c.number

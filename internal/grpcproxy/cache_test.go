@@ -42,7 +42,7 @@ func TestCache_ForgetsAnswersThatMayHaveChanged(t *testing.T) {
 	require.Nil(t, other, "an answer is for one identity")
 	for _, key := range []string{"a", "d", "b\x00"[:1] + "", "c"} {
 		fill()
-		c.changed("/etcdserverpb.KV/Put", put(key))
+		c.changed("/etcdserverpb.KV/Put", put(key), 0)
 		require.Equal(t, key == "a" || key == "d", has(), key)
 	}
 	for path, request := range map[string][]byte{
@@ -56,18 +56,18 @@ func TestCache_ForgetsAnswersThatMayHaveChanged(t *testing.T) {
 		"/etcdserverpb.KV/SomethingThatDoesNotExist?": {},
 	} {
 		fill()
-		c.changed(path, request)
+		c.changed(path, request, 0)
 		require.False(t, has(), path)
 	}
 
 	_, asked := c.ask(q, keys)
-	c.changed("/etcdserverpb.KV/Put", put("c"))
+	c.changed("/etcdserverpb.KV/Put", put("c"), 0)
 	c.store(q, asked, raw("answer from before the write"))
 	require.False(t, has())
 
 	fill()
 	for range keptWrites + 1 {
-		c.changed("/etcdserverpb.KV/Put", put("x"))
+		c.changed("/etcdserverpb.KV/Put", put("x"), 0)
 	}
 	require.False(t, has(), "too many writes to look at")
 
@@ -131,4 +131,18 @@ func TestRange_OrderedAnswersAreNeverOlder(t *testing.T) {
 	r.p.sawRevision(100)
 	_, err = through.Get(r.ctx, "k", client.WithSerializable())
 	require.NoError(t, err)
+}
+
+// The write and the range go to different members.
+func TestCache_KeepsNoAnswerFromBeforeAWrite(t *testing.T) {
+	c := newCache()
+	c.now = func() time.Time { return time.Unix(1000, 0) }
+	q, keys := question{request: "request"}, keyRange{key: []byte("k")}
+	c.changed("/etcdserverpb.KV/Put", encoded(t, &etcdserverpb.PutRequest{Key: keys.key}), 10)
+	for _, revision := range []int64{9, 10} {
+		_, asked := c.ask(q, keys)
+		c.store(q, asked, encoded(t, &etcdserverpb.RangeResponse{Header: &etcdserverpb.ResponseHeader{Revision: revision}}))
+		answer, _ := c.ask(q, keys)
+		require.Equal(t, revision == 10, answer != nil, revision)
+	}
 }

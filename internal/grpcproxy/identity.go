@@ -26,7 +26,7 @@ type origin struct {
 	identity identity
 	metadata metadata.MD // forwarded to the member; read-only
 	block    []byte      // the encoded headers for the member; set by originOfCall only
-	led      []byte      // block with the hasleader header, which requires a leader; nil with one endpoint
+	led      []byte      // block with the hasleader header, which requires a leader
 }
 
 func originOf(conn *rpc.Conn, all each) *origin {
@@ -51,11 +51,9 @@ func (p *Proxy) originOfCall(call *rpc.Call) *origin {
 	c := originOf(call.Conn(), call.EachMetadata)
 	member := p.endpoints()[0]
 	c.block = caller.HeaderBlock(member.secure, member.name, call.Path(), c.metadata)
-	if len(p.endpoints()) > 1 {
-		led := c.metadata.Copy()
-		led.Set("hasleader", "true")
-		c.led = caller.HeaderBlock(member.secure, member.name, call.Path(), led)
-	}
+	led := c.metadata.Copy() // also with one endpoint: more may be found later
+	led.Set("hasleader", "true")
+	c.led = caller.HeaderBlock(member.secure, member.name, call.Path(), led)
 	call.SetHeaderCache(c)
 	return c
 }

@@ -70,20 +70,47 @@ func (rs *renewals) serve(ctx context.Context, s *rpc.Stream) error {
 			}
 			all = append(all, r.ask(m.ID))
 		}
-		for _, one := range all {
-			answer, err := one.wait(ctx)
-			if err == errShared {
-				answer, err = r.alone(ctx, one.id)
-			}
-			if err != nil {
-				return err
-			}
-			rs.p.sawRevision(revisionOf(answer))
-			if err := s.Send(answer); err != nil {
-				return err
-			}
+		if err := r.answer(ctx, s, all); err != nil {
+			return err
 		}
 	}
+}
+
+// mostAlone bounds the streams to members that one client stream opens after the shared stream has failed.
+const mostAlone = 256
+
+// answer sends the answers to renewals in their order, until one has failed.
+func (r *renewer) answer(ctx context.Context, s *rpc.Stream, all []*renewal) error {
+	var retrying sync.WaitGroup
+	defer retrying.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for i := range all {
+		answer, err := all[i].wait(ctx)
+		if err == errShared {
+			// Each attempt may wait for a member that hangs, so the following renewals must not wait for this one.
+			for k, shared := range all[i:min(i+mostAlone, len(all))] {
+				own := &renewal{done: make(chan struct{})}
+				all[i+k] = own
+				retrying.Go(func() {
+					answer, err := shared.wait(ctx)
+					if err == errShared {
+						answer, err = r.alone(ctx, shared.id)
+					}
+					finish([]*renewal{own}, answer, err)
+				})
+			}
+			answer, err = all[i].wait(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		r.p.sawRevision(revisionOf(answer))
+		if err := s.Send(answer); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (rs *renewals) add(s *rpc.Stream) bool {

@@ -78,7 +78,7 @@ func (p *Proxy) send(c *rpc.Call, keep func(answer raw)) bool {
 func (one *passing) send(request []byte) bool {
 	p, from := one.p, one.p.originOfCall(one.call)
 	block := from.block
-	if one.led = from.led != nil && one.request != nil && one.keep == nil && one.refused < 2*len(p.endpoints()); one.led {
+	if one.led = len(p.endpoints()) > 1 && one.request != nil && one.keep == nil && one.refused < 2*len(p.endpoints()); one.led {
 		block = from.led
 	}
 	if p.held.Add(one.held) <= maxHeld && p.express.Send(block, request, one) {
@@ -97,12 +97,13 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 		one.again()
 		return
 	}
-	p.cache.changed(one.call.Path(), one.request)
+	revision := revisionOf(answer)
+	p.cache.changed(one.call.Path(), one.request, revision)
 	if failure != nil {
 		b.FailStatus(one.call, failure)
 		return
 	}
-	p.sawRevision(revisionOf(answer))
+	p.sawRevision(revision)
 	out, err := p.outward(one.call.Path(), answer)
 	if err != nil {
 		b.FailStatus(one.call, status.Convert(err))
@@ -172,15 +173,33 @@ func (p *Proxy) invoke(ctx context.Context, md metadata.MD, path string, request
 	if p.isLeased(path, md) {
 		answer, err = p.execute(ctx, path, request)
 	} else {
-		err = p.conn.Invoke(ctx, path, raw(request), &answer)
+		answer, err = p.invokeLed(ctx, path, request)
 	}
-	p.cache.changed(path, request)
+	p.cache.changed(path, request, revisionOf(answer))
 	if err != nil {
 		return nil, err
 	}
 	p.sawRevision(revisionOf(answer))
 	return p.outward(path, answer)
 }
+
+// invokeLed makes a unary call on p.conn. As in passing.send, a member without a leader refuses the call, and
+// the next member gets it. That is limited to methods that such a member refuses before they have any effect.
+func (p *Proxy) invokeLed(ctx context.Context, path string, request raw) (answer raw, err error) {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	if n := len(p.endpoints()); n > 1 && len(md["hasleader"]) == 0 && (quick[path] || path == authenticatePath) {
+		led := metadata.AppendToOutgoingContext(ctx, "hasleader", "true")
+		for range 2 * n {
+			if err = p.conn.Invoke(led, path, request, &answer); !isNoLeader(err) {
+				return answer, err
+			}
+		}
+	}
+	err = p.conn.Invoke(ctx, path, request, &answer)
+	return answer, err
+}
+
+const authenticatePath = "/etcdserverpb.Auth/Authenticate"
 
 // bidi describes a stream of any kind: raw messages go both ways.
 var bidi = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}

@@ -39,7 +39,7 @@ func (p *Proxy) inward(path string, request []byte) ([]byte, error) {
 	case "/v3lockpb.Lock/Lock":
 		return changed(request, &lockpb.LockRequest{}, func(r *lockpb.LockRequest) { r.Name = s.inside(r.Name) })
 	case "/v3lockpb.Lock/Unlock":
-		return changed(request, &lockpb.UnlockRequest{}, func(r *lockpb.UnlockRequest) { r.Key = s.inside(r.Key) })
+		return changed(request, &lockpb.UnlockRequest{}, func(r *lockpb.UnlockRequest) { r.Key, _ = s.interval(r.Key, nil) })
 	case "/v3electionpb.Election/Campaign":
 		return changed(request, &electionpb.CampaignRequest{}, func(r *electionpb.CampaignRequest) { r.Name = s.inside(r.Name) })
 	case "/v3electionpb.Election/Leader", "/v3electionpb.Election/Observe":

@@ -3,6 +3,8 @@ package grpcproxy
 import (
 	"context"
 	"fmt"
+	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -317,6 +319,26 @@ func TestRelay_AMemberThatIsCutOff(t *testing.T) {
 	for range 100 {
 		require.NoError(t, put())
 	}
+	for range 10 { // these calls take another path
+		ctx, cancel := context.WithTimeout(r.ctx, 30*time.Second)
+		_, err := c.Put(ctx, "k", strings.Repeat("v", 100<<10))
+		require.NoError(t, err)
+		_, err = c.Authenticate(ctx, "user", "password")
+		require.ErrorIs(t, err, errs.AuthNotEnabled)
+		cancel()
+		code, text := r.get(address, "/health")
+		require.Equal(t, http.StatusOK, code, text)
+	}
+}
+
+func TestMetrics_ComeFromAMemberThatAnswers(t *testing.T) {
+	r := newRig(t)
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer silent.Close()
+	_, address := startProxy(t, silent.Addr().String(), func(c *Config) { c.Endpoints = append(c.Endpoints, r.member) })
+	code, text := r.get(address, "/metrics")
+	require.Equal(t, http.StatusOK, code, text)
 }
 
 func TestWatch_LeavesAMemberThatIsCutOff(t *testing.T) {

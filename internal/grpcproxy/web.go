@@ -67,7 +67,7 @@ func (p *Proxy) readable(ctx context.Context) error {
 	defer cancel()
 	request, err := (&etcdserverpb.RangeRequest{Key: []byte("a"), KeysOnly: true}).MarshalVT()
 	if err == nil {
-		err = p.conn.Invoke(ctx, rangePath, raw(request), new(raw))
+		_, err = p.invokeLed(ctx, rangePath, request)
 	}
 	if refused(status.Convert(err)) {
 		return nil
@@ -116,10 +116,12 @@ func serveHealth(w http.ResponseWriter, err error) {
 
 // serveMetrics passes on the metrics of a member.
 func (p *Proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), webTimeout)
-	defer cancel()
 	var last error
-	for _, e := range p.endpoints() {
+	endpoints := p.endpoints()
+	for _, e := range endpoints {
+		// A member that hangs must leave time for the others.
+		ctx, cancel := context.WithTimeout(r.Context(), max(webTimeout/time.Duration(len(endpoints)), time.Second))
+		defer cancel()
 		res, err := p.get(ctx, e, "/metrics", r.Header.Get("Accept"))
 		if err != nil {
 			last = err
