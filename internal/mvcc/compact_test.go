@@ -159,3 +159,29 @@ func TestSweep_ReturnsTheErrorOfADetachedHash(t *testing.T) {
 	_, err := u.Sweep(nil, 500)
 	require.ErrorIs(t, err, store.ErrReplaced)
 }
+
+// A restore has raised the revision.
+func TestHash_SkipsAGapOfRevisions(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1)
+	require.NoError(t, err)
+	for _, revision := range []int64{1, 1 << 30, 1 << 50} {
+		u.revision = revision
+		u.Put([]byte("k"), []byte("v"), 0)
+		u.End()
+	}
+	h, steps := commit(t, s, u).newHashing(u.Revision()), 0
+	for done := false; !done; steps++ {
+		require.Less(t, steps, 30_000)
+		done, err = h.step(hashRecords)
+		require.NoError(t, err)
+	}
+	loaded, err := Load(s, u.Revision(), 1)
+	require.NoError(t, err)
+	versions := 0
+	for v := commit(t, s, loaded).tree.get("k"); v != nil; v = v.older.Load() {
+		versions++
+	}
+	require.Equal(t, 3, versions)
+}

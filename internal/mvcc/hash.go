@@ -128,11 +128,13 @@ func (v *View) anyLive(revision int64) bool {
 }
 
 // Limits of a step: the number and the bytes of its records, and the number of revisions it covers. A revision
-// counts even if the store has no record for it.
+// counts even if the store has no record for it. Old revisions are sparse, and a restore may leave a gap of
+// billions, so a step covers at least the part 1/hashShare of the remaining revisions.
 const (
 	hashRecords = 1 << 10
 	hashBytes   = 1 << 20
 	hashWindow  = 4096
+	hashShare   = 1024
 )
 
 // step hashes up to n more records and reports whether there are no more.
@@ -140,7 +142,8 @@ func (h *hashing) step(n int) (done bool, err error) {
 	if !h.begun {
 		h.begin()
 	}
-	end := store.Revision{Main: min(h.next.Main+hashWindow, h.revision+1)}
+	window := max(hashWindow, (h.revision-h.next.Main)/hashShare)
+	end := store.Revision{Main: min(h.next.Main+window, h.revision+1)}
 	records := h.view.keyspace.store.Records(h.next, end)
 	defer records.Close()
 	for bytes := 0; records.Next(); n-- {

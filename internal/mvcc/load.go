@@ -55,22 +55,25 @@ func beside(n int, do func(i int)) {
 	all.Wait()
 }
 
-// loadPiece is the number of revisions that a goroutine reads at a time while the index is
-// loaded.
-const loadPiece = 1 << 16
+// loadPiece is the number of revisions that a goroutine reads at a time while the index is loaded. If that
+// would make more than about mostPieces pieces, as after a restore with a raised revision, they are larger.
+const (
+	loadPiece  = 1 << 16
+	mostPieces = 1 << 14
+)
 
 // readVersions reads all entries. If there are many, it uses one goroutine for each processor. It also returns the
 // number of goroutines.
 func (u *Update) readVersions() (pages, int, error) {
 	first := u.keyspace.store.Entries(store.Revision{}, store.Revision{})
-	base := int64(0)
+	base, size := int64(0), max(loadPiece, u.revision/mostPieces)
 	if first.Next() {
-		base = first.Revision().Main / loadPiece
+		base = first.Revision().Main / size
 	}
 	if err := first.Close(); err != nil {
 		return nil, 0, fmt.Errorf("mvcc: read the index: %w", err)
 	}
-	pieces := max(u.revision/loadPiece-base, 0) + 1
+	pieces := max(u.revision/size-base, 0) + 1
 	parts := make([]pages, min(int64(runtime.GOMAXPROCS(0)), pieces))
 	errs := make([]error, len(parts))
 	var next atomic.Int64
@@ -81,11 +84,11 @@ func (u *Update) readVersions() (pages, int, error) {
 			if piece >= pieces {
 				break
 			}
-			to := store.Revision{Main: (base + piece + 1) * loadPiece}
+			to := store.Revision{Main: (base + piece + 1) * size}
 			if piece == pieces-1 {
 				to = store.Revision{} // the end
 			}
-			errs[i] = r.read(store.Revision{Main: (base + piece) * loadPiece}, to)
+			errs[i] = r.read(store.Revision{Main: (base + piece) * size}, to)
 		}
 		_ = r.counter.Close() // files that were only read
 		parts[i] = r.pager.pages
