@@ -235,7 +235,7 @@ func (p *replay) begin(settings Settings) error {
 	} else if err != nil {
 		return err
 	}
-	a, err := file.Convert(p.store)
+	a, err := file.Convert(p.store, nil)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}

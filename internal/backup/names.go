@@ -30,6 +30,7 @@ const (
 	indexKey            = "consistent_index"
 	termKey             = "term"
 	scheduledCompactKey = "scheduledCompactRev"
+	finishedCompactKey  = "finishedCompactRev"
 	storageVersionKey   = "storageVersion"
 )
 

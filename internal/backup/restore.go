@@ -58,13 +58,16 @@ func (f *File) Restore(to *store.Store, o Options) (store.Applied, error) {
 }
 
 // Convert writes the state of a member's database into an empty store, with the cluster that
-// the member belongs to.
-func (f *File) Convert(to *store.Store) (store.Applied, error) {
+// the member belongs to. correct, if set, may change the members before they are written.
+func (f *File) Convert(to *store.Store, correct func(*member.View) error) (store.Applied, error) {
 	return f.write(to, func(r *restoring) error {
 		if r.applied.Index == 0 || len(r.members.Members) == 0 {
 			return errors.New("the database names no applied entry or no members; a member that ends right after its first start leaves such a database")
 		}
-		return nil
+		if correct == nil {
+			return nil
+		}
+		return correct(&r.members)
 	})
 }
 
@@ -115,6 +118,7 @@ func (r *restoring) read() error {
 			return err
 		}
 	}
+	slices.Sort(r.members.Removed)
 	r.applied.Revision = max(r.applied.Revision, r.compacted, 1)
 	return nil
 }
@@ -124,7 +128,6 @@ func (r *restoring) finish() error {
 		mvcc.SetCompacted(r.batch, r.compacted)
 	}
 	slices.SortFunc(r.members.Members, func(a, b member.Member) int { return cmp.Compare(a.ID, b.ID) })
-	slices.Sort(r.members.Removed)
 	r.applied.ConfState = r.members.ConfState()
 	if err := machine.SaveMembers(r.batch, &r.members); err != nil {
 		return err

@@ -32,6 +32,7 @@ type Snapshot struct {
 	hasCompacted bool
 
 	plan bolt.Plan
+	last int64  // the revision of the last record; known once the keys are planned
 	rest func() // may be nil; see NewPaced
 	work int    // since the last rest
 }
@@ -287,6 +288,7 @@ func (f *Snapshot) planKeys(w *bolt.Writer) error {
 
 // markRevision puts an empty record at the present revision if neither the last record nor the compaction has that revision.
 func (f *Snapshot) markRevision(last int64, put func(key, value []byte) error) error {
+	f.last = last
 	if now := f.applied.Revision; now > max(last, 1) && (!f.hasCompacted || now > f.compacted) {
 		return put(appendRevision(nil, store.Revision{Main: now}), nil)
 	}
@@ -361,14 +363,15 @@ func (f *Snapshot) meta(put func(key, value []byte) error) error {
 	}{
 		{"confState", conf},
 		{indexKey, binary.BigEndian.AppendUint64(nil, f.applied.Index)},
-		// The key finishedCompactRev is left out, so that a member repeats the compaction. This store may still have records that
-		// the compaction deletes.
+		{finishedCompactKey, appendRevision(nil, store.Revision{Main: f.compacted})},
 		{scheduledCompactKey, appendRevision(nil, store.Revision{Main: f.compacted})},
 		{storageVersionKey, []byte(f.version)},
 		{termKey, binary.BigEndian.AppendUint64(nil, f.applied.Term)},
 	}
 	for _, m := range all {
-		if m.key == scheduledCompactKey && !f.hasCompacted {
+		// Without finishedCompactKey a member repeats the compaction; this store may still have records that it
+		// deletes. But if all records have earlier revisions, upstream 3.4 needs that key to find its revision.
+		if m.key == scheduledCompactKey && !f.hasCompacted || m.key == finishedCompactKey && (!f.hasCompacted || f.compacted <= f.last) {
 			continue
 		}
 		if err := put([]byte(m.key), m.value); err != nil {

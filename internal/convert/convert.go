@@ -19,6 +19,7 @@ import (
 
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
+	"etcd.alt/internal/member"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/upstream"
 	"etcd.alt/internal/wal"
@@ -257,7 +258,7 @@ func (c *conversion) convert() (err error) {
 	began := time.Now()
 	c.Logger.Info("converting the data of upstream's etcd", zap.String("data-dir", c.Path), zap.Int64("database-bytes", file.Bytes()), zap.Int("log-entries", len(log.Entries)))
 	fill := func(to *store.Store) (store.Applied, error) {
-		a, err := file.Convert(to)
+		a, err := file.Convert(to, func(v *member.View) error { return c.correctMembers(v, file, log) })
 		// Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index.
 		// After a crash the log may be outdated instead, and have an entry that a later leader has replaced.
 		a.Term = max(a.Term, log.Term)
@@ -277,6 +278,33 @@ func (c *conversion) convert() (err error) {
 	}
 	c.Logger.Info("converted the data of upstream's etcd", zap.Duration("took", time.Since(began)))
 	return nil
+}
+
+// correctMembers makes the members of a database from before upstream 3.6 agree with its log.
+func (c *conversion) correctMembers(v *member.View, file *backup.File, log *upstream.Log) error {
+	if recent, err := file.HasStorageVersion(); err != nil || recent {
+		return err
+	}
+	applied, err := file.Index()
+	if err != nil {
+		return err
+	}
+	conf, err := log.Configuration(c.FS, c.path(memberDir, "snap"), applied)
+	if conf == nil {
+		return err
+	}
+	// After a restore, the database has a member only once that member has run.
+	for _, id := range conf.GetVoters() {
+		stored := v.IsRemoved(id) || slices.ContainsFunc(v.Members, func(m member.Member) bool { return m.ID == id })
+		if m, ok := log.Added(id); ok && !stored {
+			v.Members = append(v.Members, m)
+		}
+	}
+	corrected, err := v.Follow(conf)
+	for _, id := range corrected {
+		c.Logger.Warn("the database disagrees with the log about a member; following the log", zap.String("member-id", fmt.Sprintf("%x", id)))
+	}
+	return err
 }
 
 // read opens the database, and reads the entries that were not applied to it.

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"etcd.alt/internal/backup"
+	"etcd.alt/internal/member"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/upstream"
 )
@@ -53,7 +54,10 @@ func (s *State) ReceiveDatabase(m *raftpb.SnapshotMetadata, r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		a, err := file.Convert(to)
+		a, err := file.Convert(to, func(v *member.View) error {
+			_, err := v.Follow(m.GetConfState())
+			return err
+		})
 		if err := errors.Join(err, file.Close()); err != nil {
 			return err
 		}

@@ -31,6 +31,8 @@ type Log struct {
 	// Snapshot is the index of the newest snapshot at or below the commit index. The member's
 	// database includes all entries up to that index.
 	Snapshot uint64
+
+	changes []*raftpb.Entry // all configuration changes in the log
 }
 
 // segment matches the names of the files of a log.
@@ -244,6 +246,12 @@ func (r *reader) use(kind uint64, data []byte) error {
 // entry adds an entry, and discards the existing entries at its index and above.
 func (r *reader) entry(e *raftpb.Entry) error {
 	index := e.GetIndex()
+	for n := len(r.log.changes); n > 0 && r.log.changes[n-1].GetIndex() >= index; n-- {
+		r.log.changes = r.log.changes[:n-1]
+	}
+	if e.GetType() == raftpb.EntryConfChange {
+		r.log.changes = append(r.log.changes, e)
+	}
 	if index <= r.after {
 		r.log.Entries, r.log.Term = nil, 0
 		if index == r.after {

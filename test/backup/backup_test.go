@@ -208,3 +208,64 @@ func TestMigrate_FromUpstreamAndBack(t *testing.T) {
 	require.Equal(t, want.Hash, got.Hash)
 	require.Equal(t, want.Header.MemberId, got.Header.MemberId)
 }
+
+// The restore of upstream 3.4 leaves the members of the old cluster in the database. It has the new ones only after
+// they have run.
+func TestMigrate_FromARestoredUpstream(t *testing.T) {
+	t.Parallel()
+	debians, err := exec.LookPath("etcd")
+	tool, errTool := exec.LookPath("etcdctl")
+	if err != nil || errTool != nil {
+		t.Skip("Debian's etcd is not installed")
+	}
+	x := build(t)
+	file := filepath.Join(t.TempDir(), "saved.db")
+	first := member.Of(t, debians)
+	first.Start()
+	x.run("etcdctl", "--endpoints", first.Address(), "snapshot", "save", file)
+	first.Kill()
+	for _, binaries := range [][]string{{x.path("etcd")}, {debians, x.path("etcd")}} {
+		dir := filepath.Join(t.TempDir(), "data")
+		out, err := exec.Command(tool, "snapshot", "restore", file, "--data-dir", dir, "--initial-cluster-token", "other").CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		for _, binary := range binaries {
+			m := member.Of(t, binary)
+			m.Args("--data-dir", dir)
+			m.Start()
+			c := connect(t, m.Address())
+			_, err = c.Put(t.Context(), "k", "v")
+			require.NoError(t, err)
+			_, err = c.Compact(t.Context(), 2, client.WithCompactPhysical()) // upstream commits its database
+			require.True(t, err == nil || errors.Is(err, errs.Compacted), err)
+			list, err := c.MemberList(t.Context())
+			require.NoError(t, err)
+			require.Len(t, list.Members, 1)
+			m.Kill()
+		}
+	}
+}
+
+// No key is written after the restore, so only the compaction has the raised revision.
+func TestMigrate_KeepsARaisedRevision(t *testing.T) {
+	t.Parallel()
+	debians, err := exec.LookPath("etcd")
+	if err != nil {
+		t.Skip("Debian's etcd is not installed")
+	}
+	x := build(t)
+	file, dir := filepath.Join(t.TempDir(), "saved.db"), filepath.Join(t.TempDir(), "data")
+	first := member.Of(t, x.path("etcd"))
+	first.Start()
+	x.run("etcdctl", "--endpoints", first.Address(), "put", "k", "v")
+	x.run("etcdctl", "--endpoints", first.Address(), "snapshot", "save", file)
+	first.Stop()
+	x.run("etcdutl", "snapshot", "restore", file, "--data-dir", dir, "--bump-revision", "1000", "--mark-compacted")
+	x.run("etcdutl", "migrate", "--data-dir", dir, "--to-upstream", "--target-version", "3.4")
+
+	back := member.Of(t, debians)
+	back.Args("--data-dir", dir)
+	back.Start()
+	put, err := connect(t, back.Address()).Put(t.Context(), "k", "new")
+	require.NoError(t, err)
+	require.EqualValues(t, 1003, put.Header.Revision)
+}
