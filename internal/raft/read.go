@@ -42,7 +42,7 @@ func (n *Node) answeredReads() (answered []Read) {
 
 // CanReadLocally reports whether clients may read the applied state of this member without a
 // barrier. This member must lead, be the only voter, and have applied an entry of its own term.
-// It has then applied every acknowledged write.
+// It has then applied every acknowledged write, because learners accept no writes.
 //
 // It returns false while the log has an unapplied configuration change. The new voter may apply
 // the change earlier, and acknowledge writes that are not applied here. The same holds for a

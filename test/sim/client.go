@@ -144,7 +144,12 @@ func (h *host) take(cl *client, op *operation) {
 	caller := &call{h: h, client: cl, op: op}
 	h.c.calls++
 	var err error
+	self, added := h.machine.View().Members.Get(h.id)
 	switch {
+	case q.kind != stale && (self.Learner || !added && !h.machine.View().Members.IsRemoved(h.id)):
+		// A sole voter reads without a barrier because learners acknowledge nothing. A new member
+		// serves only after its addition.
+		caller.barred, err = true, errs.NotSupportedForLearner
 	case q.kind == renew || !q.kind.reads():
 		err = caller.offer()
 	case q.kind == stale || h.core.CanReadLocally():
