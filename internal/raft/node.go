@@ -168,6 +168,7 @@ func New(c Config) (*Node, error) {
 		final:       hard.GetCommit(),
 		given:       log.last(),
 		logger:      logger,
+		repeats:     repeats{},
 		activity:    activity{last: map[uint64]int64{}, patience: 2 * int64(c.ElectionTicks)},
 		term:        c.HardState.GetTerm(),
 		vote:        c.HardState.GetVote(),
@@ -186,7 +187,6 @@ func New(c Config) (*Node, error) {
 // Tick advances the logical clock.
 func (n *Node) Tick() {
 	n.activity.now++
-	n.repeats = n.repeats[:0]
 	n.reportFailed()
 	n.raw.Tick()
 }
@@ -244,6 +244,7 @@ func (n *Node) Step(m *raftpb.Message) error {
 			return err
 		}
 	case raftpb.MsgAppResp:
+		delete(n.repeats, m.GetFrom())
 		if n.exceeds(m, s) {
 			return nil
 		}
@@ -272,4 +273,7 @@ func (n *Node) Step(m *raftpb.Message) error {
 }
 
 // ReportUnreachable reports that messages to a member were lost.
-func (n *Node) ReportUnreachable(id uint64) { n.raw.ReportUnreachable(id) }
+func (n *Node) ReportUnreachable(id uint64) {
+	delete(n.repeats, id)
+	n.raw.ReportUnreachable(id)
+}

@@ -3,19 +3,26 @@ package raft
 import "go.etcd.io/raft/v3/raftpb"
 
 // While the library waits for a member's first acknowledgement, it sends the same entries again after each
-// heartbeat response. Each read barrier causes such a response. A member that installs a snapshot would get a
-// megabyte for each of them. So a large append is sent at most once in a tick.
+// heartbeat response. Each read barrier causes such a response. A member that installs a snapshot, or has a slow
+// link, would get a megabyte for each of them. So a large append is repeated only after a growing pause.
 
-// leastRepeatBytes is the size of the smallest append that is not repeated.
-const leastRepeatBytes = 16 << 10
+const (
+	// leastRepeatBytes is the size of the smallest append with such a pause.
+	leastRepeatBytes = 16 << 10
+	// longestRepeatPause limits the pause, in ticks.
+	longestRepeatPause = 8
+)
 
-// repeats has the last large append to each member in this tick.
-type repeats []sentAppend
+// repeats has the last large append to each member, until the member answers it or the append is reported as lost.
+type repeats map[uint64]sentAppend
 
-type sentAppend struct{ to, term, index uint64 }
+type sentAppend struct {
+	term, index uint64
+	at, pause   int64 // in ticks
+}
 
-// has reports whether m repeats the last large append to its member. Otherwise it records m.
-func (r *repeats) has(m *raftpb.Message) bool {
+// tooSoon reports whether m repeats an append within its pause. Otherwise it records that m is sent.
+func (r repeats) tooSoon(m *raftpb.Message, now int64) bool {
 	if m.GetType() != raftpb.MsgApp {
 		return false
 	}
@@ -26,13 +33,13 @@ func (r *repeats) has(m *raftpb.Message) bool {
 	if bytes < leastRepeatBytes {
 		return false
 	}
-	now := sentAppend{m.GetTo(), m.GetTerm(), m.GetIndex()}
-	for i, before := range *r {
-		if before.to == now.to {
-			(*r)[i] = now
-			return before == now
+	next := sentAppend{m.GetTerm(), m.GetIndex(), now, 1}
+	if last := r[m.GetTo()]; last.term == next.term && last.index == next.index {
+		if now < last.at+last.pause {
+			return true
 		}
+		next.pause = min(2*last.pause, longestRepeatPause)
 	}
-	*r = append(*r, now)
+	r[m.GetTo()] = next
 	return false
 }

@@ -65,7 +65,8 @@ func (n *Node) ReportSnapshot(id uint64, ok bool) {
 // reportFailed passes failed snapshots on to the library, unless another member waits for a snapshot. Until
 // then the library does not ask for another one.
 func (n *Node) reportFailed() {
-	if len(n.failed) == 0 || slices.ContainsFunc(n.Progress(), func(p Progress) bool { return p.Active && p.lost }) {
+	asked := n.log.wanted || n.log.offer != nil // the library asks for no snapshot for a member that it cannot reach
+	if len(n.failed) == 0 || asked && slices.ContainsFunc(n.Progress(), func(p Progress) bool { return p.Active && p.lost }) {
 		return
 	}
 	n.raw.ReportSnapshot(n.failed[0], raft.SnapshotFailure)

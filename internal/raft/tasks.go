@@ -73,7 +73,7 @@ func (n *Node) collect() {
 			case raft.LocalApplyThread:
 				n.out.Applies = append(n.out.Applies, &Apply{Entries: m.GetEntries(), responses: m.GetResponses()})
 			default:
-				if n.repeats.has(m) {
+				if n.repeats.tooSoon(m, n.activity.now) {
 					continue
 				}
 				n.concealCommit(m)

@@ -60,6 +60,10 @@ func TestSnapshot_ReadsDoNotRepeatAppendsToItsReceiver(t *testing.T) {
 	}
 	require.EqualValues(t, 50, reads.n.Load())
 	require.LessOrEqual(t, sent, 2<<20)
+	for range 50 {
+		c.tick()
+	}
+	require.LessOrEqual(t, sent, 10<<20, "heartbeats repeat them seldom")
 }
 
 // Member 4 refuses all snapshots, and raft asks for it first.
