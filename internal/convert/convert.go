@@ -286,7 +286,7 @@ func (c *conversion) correctMembers(v *member.View, file *backup.File, log *upst
 		return err
 	}
 	applied, err := file.Index()
-	if err != nil {
+	if err != nil || log.Term == 0 { // after a crash the log may lack the last applied entries
 		return err
 	}
 	conf, err := log.Configuration(c.FS, c.path(memberDir, "snap"), applied)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -41,10 +42,12 @@ func (l *Log) Configuration(fs vfs.FS, dir string, applied uint64) (*raftpb.Conf
 			Promote bool `json:"isPromote"`
 		}
 		_ = json.Unmarshal(change.GetContext(), &context) // a removal has no context
-		if context.Promote && e.GetIndex() <= applied {
-			c.Voters = append(c.Voters, change.GetNodeId())
-		} else {
-			c.Learners = append(c.Learners, change.GetNodeId())
+		switch id := change.GetNodeId(); {
+		case change.GetType() == raftpb.ConfChangeRemoveNode:
+		case !context.Promote:
+			c.Learners = append(c.Learners, id)
+		case e.GetIndex() <= applied && slices.Contains(c.Learners, id): // the log also has promotions of unknown IDs
+			c.Voters = append(c.Voters, id)
 		}
 	}
 	return c, nil

@@ -235,6 +235,8 @@ func TestMigrate_FromARestoredUpstream(t *testing.T) {
 			c := connect(t, m.Address())
 			_, err = c.Put(t.Context(), "k", "v")
 			require.NoError(t, err)
+			_, err = c.MemberPromote(t.Context(), 0x1234)
+			require.Error(t, err)
 			_, err = c.Compact(t.Context(), 2, client.WithCompactPhysical()) // upstream commits its database
 			require.True(t, err == nil || errors.Is(err, errs.Compacted), err)
 			list, err := c.MemberList(t.Context())
