@@ -19,9 +19,10 @@ import (
 func (s *State) ForceNewCluster() (gone []member.Member, err error) {
 	r, self := s.Data.Recovered, s.Data.Identity.MemberID
 	commit, kept := r.Prev.Index+uint64(len(r.Entries)), r.Entries
-	members := s.View().Members
+	members, undecided := s.View().Members, false
 	for _, e := range kept[s.Data.Applied.Index-r.Prev.Index:] {
 		if e.GetType() == raftpb.EntryConfChange {
+			undecided = e.GetIndex() > r.HardState.GetCommit()
 			if members, _, err = members.Change(e.GetData(), s.options.Machine.MaxLearners); members == nil {
 				return nil, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
 			}
@@ -45,7 +46,7 @@ func (s *State) ForceNewCluster() (gone []member.Member, err error) {
 			changes = append(changes, member.Remove(m.ID))
 		}
 	}
-	if len(changes) == 0 {
+	if len(changes) == 0 && !undecided { // the removal of the last other voter may lack its commit
 		return nil, nil
 	}
 	term := max(r.HardState.GetTerm(), 1)

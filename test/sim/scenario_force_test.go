@@ -4,9 +4,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/machine"
+	"etcd.alt/internal/member"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
 	"etcd.alt/internal/state"
@@ -32,6 +34,28 @@ func TestForceNewCluster_KeepsAcknowledgedWrites(t *testing.T) {
 	}
 	require.EqualValues(t, 4, leader.m.View().Keys.Revision, "the leader has applied all puts")
 
+	core, m := forceAfterKill(t, leader)
+	require.True(t, core.CanReadLocally())
+	require.EqualValues(t, 4, m.View().Keys.Revision, "the last put, which was acknowledged ten seconds before")
+}
+
+// The second of two members is lost while its removal is in the log of the first, without a commit.
+func TestForceNewCluster_CommitsAPendingRemoval(t *testing.T) {
+	c := newSites(t, 2, false)
+	leader := c.elect(1)
+	c.down[2] = true
+	data, err := proto.Marshal(member.Remove(2))
+	require.NoError(t, err)
+	require.NoError(t, leader.core.ProposeChange(50, data, nil, &count{}))
+	c.settle()
+	core, m := forceAfterKill(t, leader)
+	require.True(t, core.CanReadLocally())
+	require.Len(t, m.View().Members.Members, 1)
+}
+
+// forceAfterKill kills member 1, and starts it as the only member of its cluster.
+func forceAfterKill(t *testing.T, leader *site) (*replica.Core, *state.State) {
+	t.Helper()
 	fs := leader.fs.CrashImage(disk.KeepAll{})
 	m, err := state.Open(state.Options{
 		Data: datadir.Options{FS: fs, Path: "data", Log: "data/log", Store: store.Options{DisableAutomaticCompactions: true},
@@ -53,6 +77,5 @@ func TestForceNewCluster_KeepsAcknowledgedWrites(t *testing.T) {
 		core.Tick()
 		require.NoError(t, core.Turn())
 	}
-	require.True(t, core.CanReadLocally())
-	require.EqualValues(t, 4, m.View().Keys.Revision, "the last put, which was acknowledged ten seconds before")
+	return core, m
 }
