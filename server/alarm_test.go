@@ -2,11 +2,13 @@ package server
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
 	"etcd.alt/api/etcdserverpb"
@@ -75,4 +77,39 @@ func throughTheLog(t *testing.T, conn *grpc.ClientConn) {
 	t.Helper()
 	none := &etcdserverpb.AlarmRequest{Action: etcdserverpb.AlarmRequest_DEACTIVATE, MemberID: 99, Alarm: etcdserverpb.AlarmType_CORRUPT}
 	require.Empty(t, alarms(t, conn, none))
+}
+
+// The cluster has freed the space, but one member has not applied that yet.
+func TestAlarm_IsNotRaisedByALaggingMember(t *testing.T) {
+	t.Parallel()
+	configs := steadyClusterOf(t, 3)
+	envs := environments(len(configs), defaultEnvironment())
+	var cutOff atomic.Uint64
+	for i, c := range configs {
+		c.QuotaBytes = 1 << 20
+		envs[i].sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
+			return func(all []*raftpb.Message) {
+				send(slices.DeleteFunc(slices.Clone(all), func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgApp && m.GetTo() == cutOff.Load() }))
+			}
+		}
+	}
+	members := startAllWith(t, configs, envs)
+	i := leaderOf(t, members)
+	lead, late := members[i], members[(i+1)%3]
+	atLead, atLate := dial(t, lead), dial(t, late)
+	for range 14 {
+		require.NoError(t, put(t, atLate, "k", 64<<10))
+	}
+	cutOff.Store(late.state.Data.Identity.MemberID)
+	_, err := call[etcdserverpb.CompactionResponse](t, atLead, "KV/Compact", &etcdserverpb.CompactionRequest{Revision: 15, Physical: true})
+	require.NoError(t, err)
+	require.ErrorContains(t, put(t, atLate, "k", 200<<10), noSpace)
+	cutOff.Store(0)
+	throughTheLog(t, atLate)
+	throughTheLog(t, atLate)
+	require.Empty(t, alarms(t, atLead, &etcdserverpb.AlarmRequest{}))
+
+	for put(t, atLate, "k", 200<<10) == nil {
+	}
+	require.Equal(t, late.state.Data.Identity.MemberID, raised(t, atLead)[0].MemberID)
 }
