@@ -137,7 +137,12 @@ func (m *Member) checkHash(ctx context.Context, revision int64) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
 	defer cancel()
-	for _, id := range suspects(m.state.Data.Identity.MemberID, own.Hash, others) {
+	self := m.state.Data.Identity.MemberID
+	ids := suspects(self, own.Hash, others)
+	if undecided(own.Hash, others) && !slices.Contains(ids, self) {
+		ids = append(ids, self) // so that no member is repaired with this member's state
+	}
+	for _, id := range ids {
 		if err := m.raiseCorrupt(ctx, id); err != nil {
 			m.logger.Error("failed to raise the alarm CORRUPT", zap.String("member-id", hex(id)), zap.Error(err))
 		}
@@ -175,6 +180,23 @@ func suspects(self uint64, own uint32, others []otherHash) (ids []uint64) {
 		}
 	}
 	return ids
+}
+
+// undecided reports whether another hash is at least as frequent as this member's, while the hash of some member
+// is not known.
+func undecided(own uint32, others []otherHash) bool {
+	count, unknown := map[uint32]int{own: 1}, false
+	for _, o := range others {
+		if unknown = unknown || !o.known; o.known {
+			count[o.hash]++
+		}
+	}
+	for hash, n := range count {
+		if hash != own && n >= count[own] {
+			return unknown
+		}
+	}
+	return false
 }
 
 // raiseCorrupt raises the alarm CORRUPT for a member, unless it is already raised.

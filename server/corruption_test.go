@@ -140,3 +140,17 @@ func TestCompactionTries_BeginAnewWithEachCompaction(t *testing.T) {
 	}
 	require.False(t, tries.take(9))
 }
+
+// The leader is corrupt, and only one other member can be compared with it.
+func TestCorruptionCheck_DoesNotTrustTheLeaderInATie(t *testing.T) {
+	t.Parallel()
+	members := startAll(t, steadyClusterOf(t, 3))
+	i := leaderOf(t, members)
+	lead, other := members[i], members[(i+1)%3]
+	revision := putKeys(t, lead, "a")
+	require.Eventually(t, func() bool { return other.state.View().Keys.Revision == revision }, time.Minute, time.Millisecond)
+	require.NoError(t, members[(i+2)%3].Close())
+	tamper(t, lead, revision)
+	require.False(t, lead.checkHash(t.Context(), 0))
+	require.ElementsMatch(t, []uint64{lead.state.Data.Identity.MemberID, other.state.Data.Identity.MemberID}, corruptMembers(lead))
+}
