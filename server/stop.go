@@ -80,6 +80,9 @@ func (m *Member) close() error {
 	m.giveAway()
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
+	if m.state != nil {
+		defer context.AfterFunc(ctx, m.state.Data.StopCopies)() // Shutdown waits for the handlers even after ctx
+	}
 	if m.rpc != nil {
 		if err := m.rpc.Shutdown(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			note(err)
@@ -89,6 +92,9 @@ func (m *Member) close() error {
 		if err := m.metrics.Shutdown(ctx); err != nil {
 			note(m.metrics.Close())
 		}
+	}
+	if m.state != nil {
+		m.state.Data.StopCopies()
 	}
 	if m.peers != nil {
 		m.peers.close()

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
+	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
 	"etcd.alt/test/member"
 )
@@ -105,4 +106,13 @@ func TestAwaitClose_WaitsWithoutLimitUntilTheMemberFails(t *testing.T) {
 		require.ErrorContains(t, awaitClose(func() error { <-stuck; return nil }, m.broken), "did not close")
 		require.Equal(t, time.Hour+failedCloseTimeout, time.Since(began))
 	})
+}
+
+func TestStopCopies_FailsABackupButNotTheMember(t *testing.T) {
+	m := start(t, testConfig(t))
+	putKeys(t, m, "a")
+	m.state.Data.StopCopies()
+	_, err := m.state.Backup()
+	require.ErrorIs(t, err, errs.Stopped)
+	require.NoError(t, m.Close())
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
 )
 
@@ -32,6 +33,10 @@ func (d *Data) Copy() (*Copy, error) {
 	return c, nil
 }
 
+// StopCopies makes running and later calls of Copy fail with errs.Stopped. The verification of a large
+// store takes longer than a member has for its stop.
+func (d *Data) StopCopies() { d.stopCopies(errs.Stopped) }
+
 // Close closes the store of the copy and deletes it. It also returns the error of any read that
 // has found damage.
 func (c *Copy) Close() error { return errors.Join(c.closeStore(), c.remove()) }
@@ -51,7 +56,7 @@ func (c *Copy) make() error {
 	if err := from.Checkpoint(c.dir); err != nil {
 		return err
 	}
-	if err := store.Verify(d.directory.fs, c.dir, d.options.Pace()); err != nil {
+	if err := store.Verify(d.copies, d.directory.fs, c.dir, d.options.Pace()); err != nil {
 		return fmt.Errorf("datadir: the store in %s: %w", from.Dir(), err)
 	}
 	o := d.options.Store

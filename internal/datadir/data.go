@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -80,6 +81,9 @@ type Data struct {
 	directory *directory
 	store     atomic.Pointer[store.Store] // the active store
 	snapshots snapshots
+
+	copies     context.Context // ends with StopCopies
+	stopCopies context.CancelCauseFunc
 }
 
 // Open locks and opens the directory, or creates it. If the store and the log do not belong
@@ -98,6 +102,7 @@ func Open(o Options) (*Data, error) {
 	}
 	o.Store.FS, o.WAL.FS, o.WAL.Dir = dir.fs, dir.fs, o.Log
 	d := &Data{options: &o, directory: dir}
+	d.copies, d.stopCopies = context.WithCancelCause(context.Background())
 	d.snapshots.mu.copies = map[uint64]string{}
 	if err := d.open(&o); err != nil {
 		return nil, errors.Join(err, dir.lock.Close())

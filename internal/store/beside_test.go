@@ -99,7 +99,7 @@ func workBeside(t *testing.T, commits, syncs time.Duration) {
 		time.Sleep(150 * time.Millisecond) // rewrites wait for a copy
 		dir := fmt.Sprintf("/member/copy-%d", copies)
 		require.NoError(t, s.Checkpoint(dir))
-		require.NoError(t, Verify(fs, dir, nil))
+		require.NoError(t, Verify(t.Context(), fs, dir, nil))
 		copied, err := Open(Options{FS: fs, Dir: dir, ReadOnly: true})
 		require.NoError(t, err)
 		require.NoError(t, h.compare(copied.Records(Revision{}, Revision{})))

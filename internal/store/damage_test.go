@@ -121,7 +121,7 @@ func TestDefragment_DamagedRecordEndsTheStore(t *testing.T) {
 func TestVerify_FindsEachFlippedBit(t *testing.T) {
 	fs := overlapping(t)
 	rests := 0
-	require.NoError(t, Verify(fs, testDir, func() { rests++ }))
+	require.NoError(t, Verify(t.Context(), fs, testDir, func() { rests++ }))
 	require.GreaterOrEqual(t, rests, len(tables(t, fs, testDir)))
 	path := tables(t, fs, testDir)[0]
 	b, err := fs.ReadFile(path)
@@ -130,10 +130,10 @@ func TestVerify_FindsEachFlippedBit(t *testing.T) {
 	for range 500 {
 		at, bit := rng.Int64N(int64(len(b))), byte(1)<<rng.IntN(8)
 		require.NoError(t, fs.Flip(path, at, bit))
-		require.ErrorContains(t, Verify(fs, testDir, nil), path+" is damaged", "byte %d of %d, bit %x", at, len(b), bit)
+		require.ErrorContains(t, Verify(t.Context(), fs, testDir, nil), path+" is damaged", "byte %d of %d, bit %x", at, len(b), bit)
 		require.NoError(t, fs.Flip(path, at, bit))
 	}
-	require.NoError(t, Verify(fs, testDir, nil))
+	require.NoError(t, Verify(t.Context(), fs, testDir, nil))
 }
 
 // The engine takes the records before a damaged one for the whole manifest, and deletes the tables of the others.

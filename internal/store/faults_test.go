@@ -183,7 +183,7 @@ func (l *lives) copy() error {
 		return err
 	}
 	l.fs.Inject(nil)
-	require.NoError(l.t, Verify(l.fs, dir, nil))
+	require.NoError(l.t, Verify(l.t.Context(), l.fs, dir, nil))
 	o := l.options()
 	o.Dir, o.ReadOnly = dir, true
 	copied, err := Open(o)

@@ -20,12 +20,16 @@ const tableSuffix = ".sst"
 // Verify reads every table and segment in dir, and checks the checksums of all blocks. dir must not change meanwhile.
 // The error names the damaged file. The callback rest, if set, is called before each read, and may sleep to leave
 // time for requests.
-func Verify(fs vfs.FS, dir string, rest func()) error {
+// If ctx ends, Verify returns its cause before the next file.
+func Verify(ctx context.Context, fs vfs.FS, dir string, rest func()) error {
 	names, err := fs.List(dir)
 	if err != nil {
 		return fmt.Errorf("store: verify %s: %w", dir, err)
 	}
 	for _, name := range names {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		if err := VerifyFile(fs, fs.PathJoin(dir, name), rest); err != nil {
 			return err
 		}
