@@ -76,7 +76,8 @@ func (rs *renewals) serve(ctx context.Context, s *rpc.Stream) error {
 	}
 }
 
-// mostAlone bounds the streams to members that one client stream opens after the shared stream has failed.
+// mostAlone bounds the renewals of a client stream that are repeated in advance after the shared stream has failed.
+// It also bounds them in the whole proxy, because a member closes a connection that cancels too many streams.
 const mostAlone = 256
 
 // answer sends the answers to renewals in their order, until one has failed.
@@ -90,9 +91,15 @@ func (r *renewer) answer(ctx context.Context, s *rpc.Stream, all []*renewal) err
 		if err == errShared {
 			// Each attempt may wait for a member that hangs, so the following renewals must not wait for this one.
 			for k, shared := range all[i:min(i+mostAlone, len(all))] {
+				if k > 0 && !r.p.ahead.TryAcquire(1) {
+					break
+				}
 				own := &renewal{done: make(chan struct{})}
 				all[i+k] = own
 				retrying.Go(func() {
+					if k > 0 {
+						defer r.p.ahead.Release(1)
+					}
 					answer, err := shared.wait(ctx)
 					if err == errShared {
 						answer, err = r.alone(ctx, shared.id)

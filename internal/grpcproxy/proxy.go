@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/resolver/manual"
 
@@ -72,8 +73,9 @@ type Proxy struct {
 	closing  sync.Once
 	closeErr error
 
-	held     atomic.Int64 // bytes of calls that wait for a member
-	seen     atomic.Int64 // the highest revision in an answer
+	ahead    *semaphore.Weighted // renewals that are repeated in advance; see mostAlone
+	held     atomic.Int64        // bytes of calls that wait for a member
+	seen     atomic.Int64        // the highest revision in an answer
 	cache    *cache
 	watches  *watches
 	renewals *renewals
@@ -92,7 +94,7 @@ func New(c Config) (*Proxy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("endpoints: %w", err)
 	}
-	p := &Proxy{config: c, logger: c.Logger, cache: newCache(), counts: newCounts()}
+	p := &Proxy{config: c, logger: c.Logger, cache: newCache(), counts: newCounts(), ahead: semaphore.NewWeighted(mostAlone)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.watches, p.renewals = newWatches(p), newRenewals(p)
 	limits := c.Limits

@@ -116,13 +116,20 @@ func serveHealth(w http.ResponseWriter, err error) {
 
 // serveMetrics passes on the metrics of a member.
 func (p *Proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
+	all, cancel := context.WithTimeout(r.Context(), 2*webTimeout)
+	defer cancel()
 	var last error
 	endpoints := p.endpoints()
-	for _, e := range endpoints {
-		// A member that hangs must leave time for the others.
-		ctx, cancel := context.WithTimeout(r.Context(), max(webTimeout/time.Duration(len(endpoints)), time.Second))
+	for i, e := range endpoints {
+		ctx, cancel := context.WithCancel(all)
 		defer cancel()
+		late := time.AfterFunc(webTimeout/2, func() {
+			if i < len(endpoints)-1 { // a member that hangs must leave time for the others
+				cancel()
+			}
+		})
 		res, err := p.get(ctx, e, "/metrics", r.Header.Get("Accept"))
+		late.Stop()
 		if err != nil {
 			last = err
 			continue
