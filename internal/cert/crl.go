@@ -64,15 +64,7 @@ func parseRevocations(content []byte, authorities []*x509.Certificate) (*revocat
 func splitLists(content []byte) (ders [][]byte, err error) {
 	begin := []byte("-----BEGIN " + crlBlock + "-----")
 	if !bytes.Contains(content, begin) {
-		// x509.ParseRevocationList ignores all bytes after the first list.
-		for {
-			var list asn1.RawValue
-			rest, err := asn1.Unmarshal(content, &list)
-			if err != nil || len(rest) == 0 || rest[0] != content[0] {
-				return append(ders, content), nil
-			}
-			ders, content = append(ders, list.FullBytes), rest
-		}
+		return splitDER(content), nil
 	}
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == crlBlock {
@@ -83,6 +75,21 @@ func splitLists(content []byte) (ders [][]byte, err error) {
 		return nil, errors.New("it is damaged: a CRL in it has no end")
 	}
 	return ders, nil
+}
+
+// splitDER splits lists that follow each other; x509.ParseRevocationList would ignore all but the first. Other
+// bytes than white space after a list are returned as a list, so that parsing them fails.
+func splitDER(content []byte) (ders [][]byte) {
+	for {
+		var list asn1.RawValue
+		rest, err := asn1.Unmarshal(content, &list)
+		if err != nil {
+			return append(ders, content)
+		}
+		if ders, content = append(ders, list.FullBytes), bytes.TrimLeft(rest, " \t\r\n\x00"); len(content) == 0 {
+			return ders
+		}
+	}
 }
 
 // Extensions that change the meaning of a list.

@@ -280,7 +280,7 @@ func TestCRL_AppliesInEachForm(t *testing.T) {
 	subject.RawSubject, subject.Subject.Organization = nil, []string{"another form"}
 	renamed.cert = &subject
 	for form, content := range map[string][]byte{
-		"second of two as DER":     slices.Concat(ca.list(keep, 4711), ca.list(keep, serialOf(t, bad)), []byte("\n")),
+		"second of two as DER":     slices.Concat(ca.list(keep, 4711), []byte("\n"), ca.list(keep, serialOf(t, bad)), []byte("\n")),
 		"after a byte order mark":  slices.Concat([]byte("\ufeff"), text(ca.list(keep, serialOf(t, bad)))),
 		"beside an earlier CA's":   slices.Concat(text(earlier.list(keep, serialOf(t, good))), text(ca.list(keep, serialOf(t, bad)))),
 		"another form of the name": renamed.list(keep, serialOf(t, bad)),
