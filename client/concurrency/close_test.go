@@ -101,7 +101,7 @@ func TestMutex_LockFailsAfterOrphan(t *testing.T) {
 // The holder keeps the lock and the leadership, so the turn of the waiting calls never comes.
 func TestSession_EndsItsWaitingCalls(t *testing.T) {
 	c := connect(t, open(t))
-	holder, waiter := session(t, c), session(t, c, concurrency.WithTTL(2))
+	holder, waiter := session(t, c), session(t, c, concurrency.WithTTL(9))
 	require.NoError(t, concurrency.NewMutex(holder, "lock").Lock(within(t)))
 	require.NoError(t, concurrency.NewElection(holder, "election").Campaign(within(t), "first"))
 	locked, elected := make(chan error, 1), make(chan error, 1)

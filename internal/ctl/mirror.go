@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/client"
 	mirrors "etcd.alt/client/mirror"
 )
@@ -49,7 +50,7 @@ type mirror struct {
 	newPrefix string
 	maxOps    int // limit of operations per transaction
 	copied    atomic.Int64
-	next      int64     // all changes before this revision were written; 0 during the initial copy
+	next      int64     // all changes before this revision were written; 0 if there is none
 	bar       *progress // progress of the initial copy
 }
 
@@ -182,6 +183,9 @@ func (m *mirror) follow(ctx context.Context, changes client.WatchChan) error {
 	places := map[string]int{} // index in ops, by key
 	for res := range changes {
 		if err := res.Err(); err != nil {
+			if errors.Is(err, errs.Compacted) {
+				m.next = 0 // the mirror cannot continue
+			}
 			return err
 		}
 		clear(places)
