@@ -64,6 +64,9 @@ func (f *File) Convert(to *store.Store, correct func(*member.View) error) (store
 		if r.applied.Index == 0 || len(r.members.Members) == 0 {
 			return errors.New("the database names no applied entry or no members; a member that ends right after its first start leaves such a database")
 		}
+		if r.marker != 0 && r.marker <= r.compacted { // the other members of the cluster hash it
+			mvcc.SetMarker(r.batch, r.marker)
+		}
 		if correct == nil {
 			return nil
 		}
@@ -96,6 +99,7 @@ type restoring struct {
 	batch     *store.Batch
 	applied   store.Applied
 	members   member.View
+	marker    int64 // the revision of the last empty record; 0 for none
 	compacted int64 // -1 if there was no compaction
 }
 
@@ -156,7 +160,8 @@ func (r *restoring) record(key, value []byte) error {
 		return err
 	}
 	r.applied.Revision = rev.Main
-	if len(value) == 0 { // an empty record only marks the revision; see markRevision
+	if len(value) == 0 { // an empty record only marks the revision; see markRevision and mvcc.Marker
+		r.marker = rev.Main
 		return nil
 	}
 	return mvcc.SetRecord(r.batch, rev, tombstone, value)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 
@@ -30,6 +31,7 @@ type Snapshot struct {
 	// compacted is the revision of the last compaction, if there was one.
 	compacted    int64
 	hasCompacted bool
+	marker       int64 // see mvcc.Marker
 
 	plan bolt.Plan
 	last int64  // the revision of the last record; known once the keys are planned
@@ -70,6 +72,9 @@ func newFor(s *store.Store, target string, rest func()) (*Snapshot, error) {
 	}
 	f.users = users.View()
 	if f.compacted, f.hasCompacted, err = mvcc.Compacted(s); err != nil {
+		return nil, err
+	}
+	if f.marker, err = mvcc.Marker(s); err != nil {
 		return nil, err
 	}
 	if f.plan, err = bolt.NewPlan(f.content); err != nil {
@@ -239,6 +244,9 @@ func (f *Snapshot) keys(put func(key, value []byte) error) error {
 			return err
 		}
 		f.worked(len(value))
+		if err := f.putMarker(last, records.Revision().Main, put); err != nil {
+			return err
+		}
 		last = records.Revision().Main
 		key = appendRevision(key[:0], records.Revision())
 		if records.Tombstone() {
@@ -271,6 +279,9 @@ func (f *Snapshot) planKeys(w *bolt.Writer) error {
 			return err
 		}
 		f.worked(len(entry))
+		if err := f.putMarker(last, entries.Revision().Main, w.Put); err != nil {
+			return err
+		}
 		last = entries.Revision().Main
 		key = appendRevision(key[:0], entries.Revision())
 		if entries.Tombstone() {
@@ -286,8 +297,20 @@ func (f *Snapshot) planKeys(w *bolt.Writer) error {
 	return f.markRevision(last, w.Put)
 }
 
+// putMarker puts the empty record of f.marker if its revision is between those of two records.
+func (f *Snapshot) putMarker(last, next int64, put func(key, value []byte) error) error {
+	if last < f.marker && f.marker < next {
+		return put(appendRevision(nil, store.Revision{Main: f.marker}), nil)
+	}
+	return nil
+}
+
 // markRevision puts an empty record at the present revision if neither the last record nor the compaction has that revision.
 func (f *Snapshot) markRevision(last int64, put func(key, value []byte) error) error {
+	if err := f.putMarker(last, math.MaxInt64, put); err != nil {
+		return err
+	}
+	last = max(last, f.marker)
 	f.last = last
 	if now := f.applied.Revision; now > max(last, 1) && (!f.hasCompacted || now > f.compacted) {
 		return put(appendRevision(nil, store.Revision{Main: now}), nil)

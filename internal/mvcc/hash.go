@@ -94,6 +94,7 @@ type hashing struct {
 	// liveAt. The first step sets it.
 	liveAt int64
 	begun  bool
+	marker int64          // the revision of the marker until it is hashed; 0 for none
 	next   store.Revision // the first record of the next step
 	sum    hash.Hash32
 	buf    []byte
@@ -108,7 +109,8 @@ func (v *View) newHashing(revision int64) *hashing {
 func (h *hashing) begin() {
 	h.begun, h.liveAt = true, h.revision
 	h.sum.Write([]byte("key"))
-	if !h.view.anyLive(h.revision) {
+	h.marker = h.view.keyspace.marker
+	if h.marker == 0 && !h.view.anyLive(h.revision) {
 		// No key exists at revision, so hash the records that were live at the compacted revision.
 		h.liveAt = min(h.view.Compacted, h.revision)
 	}
@@ -151,6 +153,7 @@ func (h *hashing) step(n int) (done bool, err error) {
 		if h.next = r; n == 0 || bytes > hashBytes {
 			return false, nil
 		}
+		h.addMarker(r.Main)
 		record, err := records.Value()
 		bytes += len(record)
 		if err == nil {
@@ -163,8 +166,17 @@ func (h *hashing) step(n int) (done bool, err error) {
 	if err := records.Close(); err != nil {
 		return false, fmt.Errorf("mvcc: hash: %w", err)
 	}
+	h.addMarker(end.Main)
 	h.next = end
 	return end.Main > h.revision, nil
+}
+
+// addMarker hashes the marker if it is before the revision next and was not hashed yet.
+func (h *hashing) addMarker(next int64) {
+	if h.marker != 0 && h.marker < next {
+		h.buf = hashRecord(h.sum, h.buf, store.Revision{Main: h.marker}, false, nil)
+		h.marker = 0
+	}
 }
 
 // add hashes a record. At or below the compacted revision it skips tombstones, and versions that

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"runtime"
@@ -18,6 +17,7 @@ type Keyspace struct {
 	store  *store.Store
 	cache  *cache
 	writer *writer
+	marker int64 // see Marker
 	// sweeping is the highest revision up to which a sweep has begun to delete. A read below it may miss
 	// versions. A reader of an older view checks it after its reads.
 	sweeping atomic.Int64
@@ -38,14 +38,14 @@ const never = -1
 func Load(s *store.Store, revision, cacheBytes int64) (*Update, error) {
 	k := &Keyspace{store: s, cache: newCache(cacheBytes), writer: newWriter(), turns: make(chan struct{}, max(fewTurns, runtime.GOMAXPROCS(0)))}
 	u := &Update{keyspace: k, revision: max(revision, 1), compacted: never}
-	meta, ok, err := s.Meta(compactedMeta)
-	switch {
-	case err != nil:
+	compacted, ok, err := Compacted(s)
+	if err != nil {
 		return nil, fmt.Errorf("mvcc: read the compacted revision: %w", err)
-	case ok && len(meta) != 8:
-		return nil, fmt.Errorf("mvcc: the record of the compacted revision has %d bytes", len(meta))
-	case ok:
-		u.compacted = int64(binary.BigEndian.Uint64(meta))
+	} else if ok {
+		u.compacted = compacted
+	}
+	if k.marker, err = Marker(s); err != nil {
+		return nil, err
 	}
 	u.saved = u.compacted
 	k.sweeping.Store(never)

@@ -4,6 +4,7 @@ package backup
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
@@ -270,4 +272,53 @@ func TestMigrate_KeepsARaisedRevision(t *testing.T) {
 	put, err := connect(t, back.Address()).Put(t.Context(), "k", "new")
 	require.NoError(t, err)
 	require.EqualValues(t, 1003, put.Header.Revision)
+}
+
+// Upstream 3.5 and later leave an empty record when they restore with --bump-revision. The test writes it.
+func TestMigrate_KeepsTheHashAfterARaisedRevision(t *testing.T) {
+	t.Parallel()
+	debians, err := exec.LookPath("etcd")
+	if err != nil {
+		t.Skip("Debian's etcd is not installed")
+	}
+	x := build(t)
+	dir := filepath.Join(t.TempDir(), "data")
+	// on starts a member, and returns its hash before and after it writes and compacts.
+	on := func(program string) (before, after uint32) {
+		m := member.Of(t, program)
+		m.Args("--data-dir", dir)
+		m.Start()
+		c := connect(t, m.Address())
+		first, err := c.HashKV(t.Context(), m.Address(), 0)
+		require.NoError(t, err)
+		put, err := c.Put(t.Context(), fmt.Sprint(first.Header.Revision), "v")
+		require.NoError(t, err)
+		_, err = c.Compact(t.Context(), put.Header.Revision, client.WithCompactPhysical())
+		require.NoError(t, err)
+		_, err = c.Put(t.Context(), "k", "v")
+		require.NoError(t, err)
+		second, err := c.HashKV(t.Context(), m.Address(), 0)
+		require.NoError(t, err)
+		if program == debians {
+			m.Kill()
+		} else {
+			m.Stop()
+		}
+		return first.Hash, second.Hash
+	}
+	on(debians)
+	db, err := bbolt.Open(filepath.Join(dir, "member", "snap", "db"), 0o600, nil)
+	require.NoError(t, err)
+	revision := append(binary.BigEndian.AppendUint64(nil, 1000), "_\x00\x00\x00\x00\x00\x00\x00\x00"...)
+	require.NoError(t, db.Update(func(tx *bbolt.Tx) error {
+		return errors.Join(tx.Bucket([]byte("key")).Put(revision, nil), tx.Bucket([]byte("meta")).Put([]byte("scheduledCompactRev"), revision))
+	}))
+	require.NoError(t, db.Close())
+
+	_, want := on(debians)
+	got, wantBack := on(x.path("etcd"))
+	require.Equal(t, want, got)
+	x.run("etcdutl", "migrate", "--data-dir", dir, "--to-upstream", "--target-version", "3.4")
+	got, _ = on(debians)
+	require.Equal(t, wantBack, got)
 }
