@@ -22,3 +22,29 @@ func TestRestore_KeepsTheOrderOfPermissions(t *testing.T) {
 	require.Len(t, r.Permissions, 2)
 	require.Equal(t, "z", string(r.Permissions[0].RangeEnd))
 }
+
+// Upstream's etcd may keep several permissions for one range.
+func TestRestore_DuplicatePermissionsChangeTogether(t *testing.T) {
+	permission := func(kind authpb.Permission_Type, end string) *authpb.Permission {
+		return &authpb.Permission{PermType: kind, Key: []byte("k"), RangeEnd: []byte(end)}
+	}
+	to := newBook(t)
+	var roles []*authpb.Role
+	for _, name := range []string{"changed", "revoked"} {
+		roles = append(roles, &authpb.Role{Name: []byte(name), KeyPermission: []*authpb.Permission{
+			permission(authpb.Permission_READ, ""), permission(authpb.Permission_READ, "l"), permission(authpb.Permission_READWRITE, "l"),
+		}})
+	}
+	require.NoError(t, to.do(func(b *store.Batch) error { return Restore(b, false, 1, nil, roles) }))
+	s, err := Load(to.store)
+	require.NoError(t, err)
+	require.NoError(t, to.do(func(b *store.Batch) error {
+		return s.GrantPermission(b, "changed", permission(authpb.Permission_READ, "l"))
+	}))
+	require.NoError(t, to.do(func(b *store.Batch) error { return s.RevokePermission(b, "revoked", []byte("k"), []byte("l")) }))
+	changed, _ := s.View().Role("changed")
+	require.Len(t, changed.Permissions, 2)
+	require.Equal(t, authpb.Permission_READ, changed.Permissions[1].PermType)
+	revoked, _ := s.View().Role("revoked")
+	require.Len(t, revoked.Permissions, 1)
+}

@@ -240,14 +240,8 @@ func (s *State) GrantPermission(b *store.Batch, name string, p *authpb.Permissio
 	}
 	// Copy the range, because the memory of the request is reused.
 	given := &authpb.Permission{PermType: p.PermType, Key: bytes.Clone(p.Key), RangeEnd: bytes.Clone(p.RangeEnd)}
-	role := &Role{Name: old.Name, Permissions: slices.Clone(old.Permissions)}
-	i, has := role.find(p.Key, p.RangeEnd)
-	if has {
-		role.Permissions[i] = given
-	} else {
-		role.Permissions = slices.Insert(role.Permissions, i, given)
-	}
-	s.setRole(b, role)
+	i, _ := old.find(p.Key, p.RangeEnd)
+	s.setRole(b, &Role{Name: old.Name, Permissions: slices.Insert(old.without(p.Key, p.RangeEnd), i, given)})
 	s.changed(b)
 	return nil
 }
@@ -263,16 +257,23 @@ func (s *State) RevokePermission(b *store.Batch, name string, key, end []byte) e
 	if !ok {
 		return errs.RoleNotFound
 	}
-	i, has := old.find(key, end)
-	if !has {
+	if _, has := old.find(key, end); !has {
 		return errs.PermissionNotGranted
 	}
-	s.setRole(b, &Role{Name: old.Name, Permissions: slices.Delete(slices.Clone(old.Permissions), i, i+1)})
+	s.setRole(b, &Role{Name: old.Name, Permissions: old.without(key, end)})
 	s.changed(b)
 	return nil
 }
 
-// find returns the index of the permission for exactly this range, or else the index at which to
+// without returns a copy of the permissions, without those for exactly this range. A role from upstream's etcd may
+// have several of them.
+func (r *Role) without(key, end []byte) []*authpb.Permission {
+	return slices.DeleteFunc(slices.Clone(r.Permissions), func(p *authpb.Permission) bool {
+		return bytes.Equal(p.Key, key) && bytes.Equal(p.RangeEnd, end)
+	})
+}
+
+// find returns the index of the first permission for exactly this range, or else the index at which to
 // insert it: after all permissions with the same key. As with upstream, clients see permissions
 // with the same key in the order of their grants.
 func (r *Role) find(key, end []byte) (int, bool) {
