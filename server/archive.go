@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"path/filepath"
 	"slices"
@@ -81,4 +82,34 @@ func (m *Member) unarchived() uint64 {
 	}
 	last := a.Last() // read first, because it only grows up to the applied index
 	return max(m.state.View().Applied, last) - last
+}
+
+// failedBases returns archive.Writer.FailedBases, or 0 without an archive.
+func (m *Member) failedBases() uint64 {
+	if a := m.archive.Load(); a != nil {
+		return a.FailedBases()
+	}
+	return 0
+}
+
+// archiveCloseTimeout limits the wait for the disk of the archive at a stop.
+const archiveCloseTimeout = 4 * drainTimeout
+
+// closeArchive closes the archive, if there is one. After an error the archive is still running, and may use the state.
+func (m *Member) closeArchive() error {
+	a := m.archive.Load()
+	if a == nil {
+		return nil
+	}
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		a.Close()
+	}()
+	select {
+	case <-closed:
+		return nil
+	case <-time.After(archiveCloseTimeout):
+		return fmt.Errorf("--archive-dir %s has not answered for %v; the raft log keeps the entries that are not archived", m.config.ArchiveDir, archiveCloseTimeout)
+	}
 }

@@ -198,5 +198,5 @@ func (m *Member) count() {
 	m.counts.Requests(m.service.Counts)
 	m.counts.Leases(m.service.LeaseCounts)
 	m.counts.Watch(m.state.Watch.Stats)
-	m.counts.Archive(m.archived, m.unarchived)
+	m.counts.Archive(m.archived, m.unarchived, m.failedBases)
 }

@@ -113,9 +113,8 @@ func (m *Member) close() error {
 	if m.peerPort != nil {
 		m.peerPort.wait()
 	}
-	if a := m.archive.Load(); a != nil {
-		a.Close()
-	}
+	stuck := m.closeArchive()
+	note(stuck)
 	if m.service != nil {
 		m.service.Close()
 	}
@@ -128,7 +127,7 @@ func (m *Member) close() error {
 	if m.users != nil && m.users.Tokens != nil {
 		m.users.Tokens.Close()
 	}
-	if m.state != nil {
+	if m.state != nil && stuck == nil {
 		note(m.state.Close())
 	}
 	return errors.Join(errs...)

@@ -175,6 +175,15 @@ groups:
           description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} accepts writes again when there is free space.'
           action: 'Free space on the disk, or enlarge it. The member accepts writes again by itself.'
 
+      - alert: etcdArchiveWithoutBase
+        expr: etcd_archive_failed_bases{job=~".*etcd.*"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: An etcd member cannot add a snapshot to its archive.
+          description: 'Cluster {{ $labels.job }}: recent states of {{ $labels.instance }} may not be restorable.'
+          action: 'Look at the free space of --archive-dir. The log has the reason (no base was added to the archive).'
+
       - alert: etcdArchiveBehind
         expr: |
           (etcd_archive_pending_entries{job=~".*etcd.*"} > 0 unless changes(etcd_archive_last_index{job=~".*etcd.*"}[10m]) > 0)

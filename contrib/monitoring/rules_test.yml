@@ -376,6 +376,22 @@ tests:
               description: 'Cluster etcd: 200000 entries of c are not in its archive.'
               action: 'Look at the disk of --archive-dir. The log has the reason (the archive cannot be written).'
 
+  - name: the snapshots for the archive of a keep failing, one of b fails
+    interval: 1m
+    input_series:
+      - {series: 'etcd_archive_failed_bases{job="etcd", instance="a"}', values: '0+1x30'}
+      - {series: 'etcd_archive_failed_bases{job="etcd", instance="b"}', values: '0 1 0x28'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: etcdArchiveWithoutBase, exp_alerts: []}
+      - eval_time: 20m
+        alertname: etcdArchiveWithoutBase
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a}
+            exp_annotations:
+              summary: An etcd member cannot add a snapshot to its archive.
+              description: 'Cluster etcd: recent states of a may not be restorable.'
+              action: 'Look at the free space of --archive-dir. The log has the reason (no base was added to the archive).'
+
   - name: records of the audit log are dropped
     interval: 1m
     input_series:

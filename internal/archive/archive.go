@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+
+	"etcd.alt/api/errs"
 )
 
 // retryPause is the time after which a failed write is tried again.
@@ -97,7 +99,7 @@ func (a *Archive) report(err error) {
 // addBase makes a base, concurrently with the writing of entries.
 func (a *Archive) addBase() {
 	defer a.basing.Store(false)
-	if err := a.AddBase(a.stop); err != nil {
+	if err := a.AddBase(a.stop); err != nil && !errors.Is(err, errs.Stopped) {
 		a.o.Logger.Error("no base was added to the archive", zap.String("dir", a.o.Dir), zap.Error(err))
 	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
+
+	"etcd.alt/api/errs"
 )
 
 // BaseDue reports whether a base has to be made now. If so, the caller must call AddBase. BaseDue must not
@@ -36,15 +38,22 @@ func (w *Writer) AddBase(stop <-chan struct{}) error {
 	if err != nil {
 		w.baseAfter.Store(w.o.Now().Add(baseRetry).UnixNano())
 		w.wantBase.Store(true)
+		w.failures.Add(1)
+		return err
 	}
-	return err
+	w.failures.Store(0)
+	w.sinceBase.Store(0)
+	return nil
 }
+
+// FailedBases returns the number of bases that have failed since the last one was added. Any goroutine may call it.
+func (w *Writer) FailedBases() uint64 { return w.failures.Load() }
 
 func (w *Writer) base(stop <-chan struct{}) error {
 	if err := w.owner.confirm(); err != nil {
 		return err
 	}
-	if err := prune(w.o.FS, w.o.Dir, w.o.Now(), w.o.Retention); err != nil { // first, or a full disk would stay full
+	if err := prune(w.o.FS, w.o.Dir, w.o.Now(), w.o.Retention, time.Duration(w.sinceBase.Load())); err != nil { // first, or a full disk would stay full
 		w.o.Logger.Warn("old files of the archive could not be deleted", zap.String("dir", w.o.Dir), zap.Error(err))
 	}
 	s, err := w.o.Base()
@@ -93,7 +102,7 @@ type stoppable struct {
 func (s *stoppable) Write(b []byte) (int, error) {
 	select {
 	case <-s.stop:
-		return 0, errors.New("the member stops")
+		return 0, errs.Stopped
 	default:
 		return s.Writer.Write(b)
 	}

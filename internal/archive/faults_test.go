@@ -223,3 +223,29 @@ func TestRestore_AfterAClockThatWasAhead(t *testing.T) {
 		require.Equal(t, setBack, got.SetBack)
 	}
 }
+
+// The next base does not fit, and the files that it has to replace expire only after several days.
+func TestAddBase_GetsRoomFromBasesThatExpireLater(t *testing.T) {
+	const day = 24 * time.Hour
+	h, fs := newHistory(t), disk.New()
+	now := time.Unix(1_000_000, 0)
+	o := h.options(fs)
+	o.Now, o.Base, o.Retention = func() time.Time { return now }, h.snapshot, 7*day
+	w := NewWriter(o, h.log, 1)
+	for range 4 {
+		now = now.Add(day)
+		w.Take(h.put(make([]byte, 1000)))
+		require.NoError(t, w.Write())
+		require.NoError(t, w.AddBase(nil))
+	}
+	w.Take(h.put(make([]byte, 1000)))
+	require.NoError(t, w.Write())
+	fs.SetCapacity(fs.Used() + 4096)
+	require.ErrorIs(t, w.AddBase(nil), syscall.ENOSPC)
+	require.EqualValues(t, 1, w.FailedBases())
+	for end := now.Add(8 * day); now.Before(end); now = now.Add(time.Minute) {
+		_ = w.Write() // the disk may be full
+	}
+	require.NoError(t, w.AddBase(nil))
+	require.Zero(t, w.FailedBases())
+}

@@ -72,13 +72,13 @@ func lastFile(bases []base, segments []segment) string {
 }
 
 // prune deletes the bases that are older than the retention, except the newest of them, and the entries
-// before the oldest base that stays.
-func prune(fs vfs.FS, dir string, now time.Time, retention time.Duration) error {
+// before the oldest base that stays. seen is a time that has certainly passed since the newest base.
+func prune(fs vfs.FS, dir string, now time.Time, retention, seen time.Duration) error {
 	bases, segments, err := list(fs, dir)
 	if err != nil || len(bases) == 0 {
 		return err
 	}
-	keep := oldestNeeded(bases, now, retention)
+	keep := oldestNeeded(bases, now, retention, seen)
 	for _, b := range bases[:keep] {
 		if err := remove(fs, fs.PathJoin(dir, b.name)); err != nil {
 			return err
@@ -105,15 +105,15 @@ func remove(fs vfs.FS, path string) error {
 
 // oldestNeeded returns the index in bases of the newest base that is older than the retention, or 0. To
 // tolerate a wrong clock, it skips bases that are dated in the future or earlier than a preceding base.
-func oldestNeeded(bases []base, now time.Time, retention time.Duration) (place int) {
+func oldestNeeded(bases []base, now time.Time, retention, seen time.Duration) (place int) {
 	var newest, last time.Time
 	for _, b := range bases {
 		if b.made.After(newest) && !b.made.After(now) {
 			newest = b.made
 		}
 	}
-	if next := newest.Add(basePause); now.After(next) {
-		now = next // the clock may be ahead; if not, the rest is pruned when the next base is added
+	if next := newest.Add(max(basePause, seen)); now.After(next) {
+		now = next // the clock may be ahead; if not, the rest is pruned later
 	}
 	for i, b := range bases {
 		if b.made.After(now) || b.made.Before(last) {

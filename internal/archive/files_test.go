@@ -36,7 +36,7 @@ func TestPrune_KeepsTheRetention(t *testing.T) {
 				require.NoError(t, fs.WriteFile("archive/"+baseName(index, int64(index), made), nil))
 				require.NoError(t, fs.WriteFile("archive/"+segmentName(index-50), nil))
 			}
-			require.NoError(t, prune(fs, "archive", now, 3*day))
+			require.NoError(t, prune(fs, "archive", now, 3*day, 0))
 			bases, segments, err := list(fs, "archive")
 			require.NoError(t, err)
 			require.Len(t, bases, len(c.made)-c.kept)

@@ -90,7 +90,12 @@ type Writer struct {
 	afterGap bool // entries are missing before next
 	since    int  // bytes of entries since the newest base was begun
 	baseMade time.Time
+	looked   time.Time // when Write was last called
 
+	// sinceBase is the time since the last base or the start, without jumps of the clock. If bases fail because the
+	// disk is full, it lets old files be pruned.
+	sinceBase atomic.Int64
+	failures  atomic.Uint64 // see FailedBases
 	wantBase  atomic.Bool
 	baseAfter atomic.Int64 // the earliest time for the next base, in Unix nanoseconds
 }
@@ -171,6 +176,11 @@ func (w *Writer) Retained() uint64 {
 // Write appends the waiting entries to the archive, durably. After an error the entries are queued
 // again, unless the queue would then exceed maxWaiting.
 func (w *Writer) Write() error {
+	now := w.o.Now()
+	if step := now.Sub(w.looked); step > 0 && step <= baseRetry {
+		w.sinceBase.Add(int64(step))
+	}
+	w.looked = now
 	err := w.own()
 	if err == nil && w.next == 0 {
 		err = w.resume()
@@ -207,7 +217,7 @@ func (w *Writer) makeRoom() {
 		return
 	}
 	w.pruned = now
-	_ = prune(w.o.FS, w.o.Dir, now, w.o.Retention) // the caller returns the error of the write
+	_ = prune(w.o.FS, w.o.Dir, now, w.o.Retention, time.Duration(w.sinceBase.Load())) // the caller returns the error of the write
 }
 
 // append writes records, durably. Their indexes may have gaps where the member installed a snapshot of the
