@@ -280,6 +280,12 @@ func (k *Keeper) mayBeReplaced(now time.Duration) bool {
 	return now-k.confirmed > max(k.pace.Extension, leastDoubt)
 }
 
+// DoubtLeader makes renewals wait for ConfirmLeader. It is called during a transfer of the leadership: the next
+// leader begins without an election timeout, while this one may go on ticking for two.
+func (k *Keeper) DoubtLeader(now time.Duration) {
+	k.confirmed = min(k.confirmed, now-max(k.pace.Extension, leastDoubt)-1)
+}
+
 // ConfirmLeader records that this member is known to lead in Term now.
 func (k *Keeper) ConfirmLeader(now time.Duration) { k.confirmed = max(k.confirmed, now) }
 

@@ -401,3 +401,14 @@ func TestKeeper_AgainstAModel(t *testing.T) {
 		}
 	}
 }
+
+func TestRenewal_ConfirmsLeadershipAfterATransferHasBegun(t *testing.T) {
+	k := promoted(Pace{Extension: time.Second}, Lease{1, 60, 0})
+	k.DoubtLeader(0)
+	k.Ticked(time.Millisecond)
+	_, came, _ := k.Renew(1, time.Millisecond)
+	require.Equal(t, LeadershipUnconfirmed, came, "the member ticks until it steps down")
+	k.ConfirmLeader(time.Millisecond)
+	_, came, _ = k.Renew(1, time.Millisecond)
+	require.Equal(t, Renewed, came)
+}

@@ -59,6 +59,9 @@ func (l *Lessor) tick() (more bool) {
 		c.mu.ticks = ticks
 		k.Ticked(c.now())
 	}
+	if l.c.Replica.Status().Transferring {
+		k.DoubtLeader(c.now())
+	}
 	if revocationBlocked(view) {
 		c.wakeLocked()
 		return false

@@ -47,10 +47,14 @@ func (l *Lessor) RenewHere(ctx context.Context, id int64) (int64, error) {
 		case lease.Renewed:
 			return one[0].TTL, nil
 		case lease.Ended:
-			if revocationBlocked(l.c.View()) {
+			switch {
+			case !revocationBlocked(l.c.View()):
+				err = l.waitFor(ctx, l.gone(id))
+			case waited:
 				return 0, errs.LeaseNotFound // the lease is revoked once the alarm is disarmed
+			default:
+				err = l.c.Proposer.CatchUp(ctx) // another member may lead, and have renewed it
 			}
-			err = l.waitFor(ctx, l.gone(id))
 		case lease.Unknown:
 			if waited {
 				return 0, errs.LeaseNotFound

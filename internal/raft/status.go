@@ -19,6 +19,8 @@ type Status struct {
 	// Established means that this member leads and has applied an entry of its own term. It has
 	// then applied everything that earlier leaders have committed.
 	Established bool
+	// Transferring means that this member has begun to hand its leadership to another one.
+	Transferring bool
 	// Learner means that this member has no vote. Removed means that it was a member and is not
 	// one any more, and that the others can continue without it.
 	Learner, Removed bool
@@ -40,15 +42,16 @@ func (n *Node) Status() Status {
 	}
 	leads, term := s.RaftState == raft.StateLeader, s.HardState.GetTerm()
 	status := Status{
-		Leader:      leader,
-		Term:        term,
-		Commit:      s.HardState.GetCommit(),
-		Applied:     n.applied,
-		IsLeader:    leads,
-		Established: leads && n.appliedTerm == term,
-		Agrees:      leader != 0 && n.agrees(leads, term),
-		Learner:     n.learner,
-		Removed:     n.departure.removed && !n.MustStay(),
+		Leader:       leader,
+		Term:         term,
+		Commit:       s.HardState.GetCommit(),
+		Applied:      n.applied,
+		IsLeader:     leads,
+		Transferring: s.LeadTransferee != 0,
+		Established:  leads && n.appliedTerm == term,
+		Agrees:       leader != 0 && n.agrees(leads, term),
+		Learner:      n.learner,
+		Removed:      n.departure.removed && !n.MustStay(),
 	}
 	if leader == 0 {
 		status.LastIndex = n.log.last()
