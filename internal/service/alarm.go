@@ -61,7 +61,7 @@ func (s *Service) alarms(revision int64, list []member.Alarm) *etcdserverpb.Alar
 // disk space, but not against the quota.
 func (s *Service) hasRoom(cost, copied int64) bool {
 	if s.c.Quota.Exceeded(s.c.Machine.View().Keys.InUse, cost) {
-		s.suspectNoSpace(cost)
+		s.raiseNoSpace(cost)
 		return false
 	}
 	return cost == 0 || s.c.Space.Admit(cost+copied)
@@ -69,27 +69,24 @@ func (s *Service) hasRoom(cost, copied int64) bool {
 
 // raiseNoSpace proposes the alarm NOSPACE of this member, unless the alarm is already raised or its
 // proposal is pending. It does not wait for the result.
-func (s *Service) raiseNoSpace() {
-	if s.beginNoSpace() {
+//
+// A member that lags may not have applied the compaction that freed the space. So a request of this cost must
+// still exceed the quota after a barrier.
+func (s *Service) raiseNoSpace(cost int64) {
+	if members := s.c.Machine.View().Members; members.Raise(s.ownNoSpace()) == members || !s.raising.CompareAndSwap(false, true) {
+		return
+	}
+	if s.c.Replica.CanReadLocally() {
 		s.proposeNoSpace()
+		return
 	}
+	if err := s.c.Replica.Read(overQuota{s, cost}); err != nil {
+		raised{s}.Done(nil, err)
+	}
+	s.Kick()
 }
 
-// suspectNoSpace does the same as raiseNoSpace if a request of this cost still exceeds the quota after a barrier.
-// A member that lags may not have applied the compaction that freed the space.
-func (s *Service) suspectNoSpace(cost int64) {
-	switch {
-	case s.c.Replica.CanReadLocally():
-		s.raiseNoSpace()
-	case s.beginNoSpace():
-		if err := s.c.Replica.Read(overQuota{s, cost}); err != nil {
-			raised{s}.Done(nil, err)
-		}
-		s.Kick()
-	}
-}
-
-// overQuota receives the result of the barrier of suspectNoSpace.
+// overQuota receives the result of the barrier of raiseNoSpace.
 type overQuota struct {
 	service *Service
 	cost    int64
@@ -106,12 +103,6 @@ func (o overQuota) Done(_ any, err error) {
 
 func (s *Service) ownNoSpace() member.Alarm {
 	return member.Alarm{MemberID: s.c.MemberID, Type: etcdserverpb.AlarmType_NOSPACE}
-}
-
-// beginNoSpace reports whether the alarm is neither raised nor pending. If so, it is pending until raised.Done is called.
-func (s *Service) beginNoSpace() bool {
-	members := s.c.Machine.View().Members
-	return members.Raise(s.ownNoSpace()) != members && s.raising.CompareAndSwap(false, true)
 }
 
 func (s *Service) proposeNoSpace() {
