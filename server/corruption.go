@@ -140,7 +140,7 @@ func (m *Member) checkHash(ctx context.Context, revision int64) bool {
 	self := m.state.Data.Identity.MemberID
 	ids := suspects(self, own.Hash, others)
 	if undecided(own.Hash, others) && !slices.Contains(ids, self) {
-		ids = append(ids, self) // so that no member is repaired with this member's state
+		ids = slices.Insert(ids, 0, self) // so that no member is repaired with this member's state
 	}
 	for _, id := range ids {
 		if err := m.raiseCorrupt(ctx, id); err != nil {
@@ -182,18 +182,17 @@ func suspects(self uint64, own uint32, others []otherHash) (ids []uint64) {
 	return ids
 }
 
-// undecided reports whether another hash is at least as frequent as this member's, while the hash of some member
-// is not known.
+// undecided reports whether another hash is at least as frequent as this member's.
 func undecided(own uint32, others []otherHash) bool {
-	count, unknown := map[uint32]int{own: 1}, false
+	count := map[uint32]int{own: 1}
 	for _, o := range others {
-		if unknown = unknown || !o.known; o.known {
+		if o.known {
 			count[o.hash]++
 		}
 	}
 	for hash, n := range count {
 		if hash != own && n >= count[own] {
-			return unknown
+			return true
 		}
 	}
 	return false
