@@ -15,6 +15,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/archive"
 	"etcd.alt/internal/datadir"
+	"etcd.alt/internal/machine"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/peer"
 	"etcd.alt/internal/state"
@@ -66,7 +67,7 @@ func alarmedSelf(s *state.State) (bool, error) {
 	alarm := member.Alarm{MemberID: d.Identity.MemberID, Type: etcdserverpb.AlarmType_CORRUPT}
 	raised := slices.Contains(s.View().Members.Alarms, alarm)
 	for _, e := range d.Recovered.Entries[d.Applied.Index-d.Recovered.Prev.Index:] {
-		if e.GetType() != raftpb.EntryNormal {
+		if e.GetType() != raftpb.EntryNormal || machine.IsOfEtcd2(e.GetData()) {
 			continue
 		}
 		var r etcdserverpb.InternalRaftRequest

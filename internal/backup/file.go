@@ -82,18 +82,6 @@ func (f *File) Verify() error {
 	return nil
 }
 
-// HasStorageVersion reports whether the database names its storage version, as those of upstream 3.6 and later do.
-func (f *File) HasStorageVersion() (has bool, err error) {
-	_, err = f.db.ForEach(metaBucket, func(key, _ []byte) error {
-		has = has || string(key) == storageVersionKey
-		return nil
-	})
-	if err != nil {
-		return false, f.wrap(err)
-	}
-	return has, nil
-}
-
 // Index returns the index of the last entry that was applied to the database.
 func (f *File) Index() (index uint64, err error) {
 	_, err = f.db.ForEach(metaBucket, func(key, value []byte) (err error) {

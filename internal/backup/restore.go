@@ -62,10 +62,8 @@ func (f *File) Restore(to *store.Store, o Options) (store.Applied, error) {
 func (f *File) Convert(to *store.Store, correct func(*member.View) error) (store.Applied, error) {
 	return f.write(to, func(r *restoring) error {
 		if r.applied.Index == 0 || len(r.members.Members) == 0 {
-			return errors.New("the database names no applied entry or no members; a member that ends right after its first start leaves such a database")
-		}
-		if r.marker != 0 && r.marker <= r.compacted { // the other members of the cluster hash it
-			mvcc.SetMarker(r.batch, r.marker)
+			return errors.New("the database names no applied entry or no members, as with upstream 3.4 before its first key: " +
+				"delete the data if it is not needed, or start upstream's etcd, put a key, and stop it")
 		}
 		if correct == nil {
 			return nil
@@ -130,6 +128,9 @@ func (r *restoring) read() error {
 func (r *restoring) finish() error {
 	if r.compacted >= 0 {
 		mvcc.SetCompacted(r.batch, r.compacted)
+	}
+	if r.marker != 0 && r.marker <= r.compacted {
+		mvcc.SetMarker(r.batch, r.marker)
 	}
 	slices.SortFunc(r.members.Members, func(a, b member.Member) int { return cmp.Compare(a.ID, b.ID) })
 	r.applied.ConfState = r.members.ConfState()

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/member"
@@ -259,9 +260,11 @@ func (c *conversion) convert() (err error) {
 	c.Logger.Info("converting the data of upstream's etcd", zap.String("data-dir", c.Path), zap.Int64("database-bytes", file.Bytes()), zap.Int("log-entries", len(log.Entries)))
 	fill := func(to *store.Store) (store.Applied, error) {
 		a, err := file.Convert(to, func(v *member.View) error { return c.correctMembers(v, file, log) })
-		// Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index.
-		// After a crash the log may be outdated instead, and have an entry that a later leader has replaced.
-		a.Term = max(a.Term, log.Term)
+		// Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index or
+		// another cluster. If the log has not committed the entry, a later leader may have replaced it.
+		if a.Term < log.Term || log.Term != 0 && log.Committed >= a.Index {
+			a.Term = log.Term
+		}
 		return a, err
 	}
 	d, err := datadir.Open(datadir.Options{
@@ -280,11 +283,8 @@ func (c *conversion) convert() (err error) {
 	return nil
 }
 
-// correctMembers makes the members of a database from before upstream 3.6 agree with its log.
+// correctMembers makes the members of a database agree with its log; see member.View.Follow.
 func (c *conversion) correctMembers(v *member.View, file *backup.File, log *upstream.Log) error {
-	if recent, err := file.HasStorageVersion(); err != nil || recent {
-		return err
-	}
 	applied, err := file.Index()
 	if err != nil || log.Term == 0 { // after a crash the log may lack the last applied entries
 		return err
@@ -295,7 +295,7 @@ func (c *conversion) correctMembers(v *member.View, file *backup.File, log *upst
 	}
 	// After a restore, the database has a member only once that member has run.
 	for _, id := range conf.GetVoters() {
-		stored := v.IsRemoved(id) || slices.ContainsFunc(v.Members, func(m member.Member) bool { return m.ID == id })
+		stored := slices.ContainsFunc(v.Members, func(m member.Member) bool { return m.ID == id })
 		if m, ok := log.Added(id); ok && !stored {
 			v.Members = append(v.Members, m)
 		}
@@ -348,9 +348,23 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 	if log, err = upstream.ReadLog(c.FS, dir, index); err != nil {
 		return nil, err
 	}
+	if i := slices.IndexFunc(log.Entries, hasPlainPassword); i >= 0 {
+		return nil, fmt.Errorf("entry %d has a password without a hash, and is not in the database: start upstream's etcd once more, put a key, and stop it with SIGTERM",
+			log.Entries[i].GetIndex())
+	}
 	h := log.HardState
 	log.HardState = &raftpb.HardState{Term: proto.Uint64(h.GetTerm()), Vote: proto.Uint64(h.GetVote()), Commit: proto.Uint64(max(h.GetCommit(), index))}
 	return log, nil
+}
+
+// hasPlainPassword reports whether an entry sets a password in the form of upstream 3.4, which a member cannot apply.
+func hasPlainPassword(e *raftpb.Entry) bool {
+	var r etcdserverpb.InternalRaftRequest
+	if e.GetType() != raftpb.EntryNormal || r.UnmarshalVTUnsafe(e.GetData()) != nil {
+		return false
+	}
+	add, change := r.GetAuthUserAdd(), r.GetAuthUserChangePassword()
+	return add.GetPassword() != "" && add.GetHashedPassword() == "" || change.GetPassword() != "" && change.GetHashedPassword() == ""
 }
 
 // switchOver moves the old data aside and puts the data of makingDir in its place. The data directory must be locked.

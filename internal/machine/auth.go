@@ -75,7 +75,7 @@ func (m *Machine) applyAuth(r *etcdserverpb.InternalRaftRequest) error {
 	case r.AuthStatus != nil, r.AuthUserGet != nil, r.AuthUserList != nil, r.AuthRoleGet != nil, r.AuthRoleList != nil:
 		return nil // changes nothing; the member that has proposed it reads the result itself
 	}
-	if isOfEtcd2(r) {
+	if IsOfEtcd2(r.ProtoReflect().GetUnknown()) {
 		return nil
 	}
 	return errUnknownRequest

@@ -273,6 +273,9 @@ func (m *Machine) applyRequest(e *raftpb.Entry, wanted func(uint64) bool) error 
 	r.Reset()
 	// The request aliases the entry's data, which is never changed.
 	if err := r.UnmarshalVTUnsafe(e.GetData()); err != nil {
+		if IsOfEtcd2(e.GetData()) {
+			return nil
+		}
 		return fmt.Errorf("decode: %w", err)
 	}
 	id := r.ID
@@ -324,20 +327,23 @@ func (e *fatalError) Error() string { return e.err.Error() }
 
 func (e *fatalError) Unwrap() error { return e.err }
 
-// isOfEtcd2 reports whether a request changes the store of etcd 2. Upstream members before 3.6 write their names
-// and the version of the cluster there, and a converted log may have such entries. This program writes both values
-// again after a start.
-func isOfEtcd2(r *etcdserverpb.InternalRaftRequest) bool {
+// IsOfEtcd2 reports whether an encoded request changes the store of etcd 2. Upstream members before 3.6 write their
+// names and the version of the cluster there, and a converted log may have such entries. This program writes both
+// values again after a start.
+//
+// Such a request is either field 2 of an InternalRaftRequest, or a message of its own with its method in field 2.
+// The latter cannot be decoded as an InternalRaftRequest.
+func IsOfEtcd2(request []byte) bool {
 	const v2 = 2
-	for unknown := r.ProtoReflect().GetUnknown(); len(unknown) > 0; {
-		field, _, n := protowire.ConsumeField(unknown)
+	for len(request) > 0 {
+		field, _, n := protowire.ConsumeField(request)
 		if n < 0 {
 			return false
 		}
 		if field == v2 {
 			return true
 		}
-		unknown = unknown[n:]
+		request = request[n:]
 	}
 	return false
 }

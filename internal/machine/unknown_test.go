@@ -27,5 +27,8 @@ func TestApply_RequestsOfOtherVersions(t *testing.T) {
 		return err
 	}
 	require.NoError(t, apply(1, 2), "a request of etcd 2 has no effect")
-	require.ErrorContains(t, apply(2, 2000), "a request of a kind that this version does not know")
+	bare := []byte("\x08\x01\x12\x03PUT\x1a\x0a/0/version\x22\x053.4.0\x28\x00")
+	_, err = m.Apply([]*raftpb.Entry{{Index: proto.Uint64(2), Term: proto.Uint64(1), Data: bare}}, func(uint64) bool { return false })
+	require.NoError(t, err, "nor has one without a wrapper")
+	require.ErrorContains(t, apply(3, 2000), "a request of a kind that this version does not know")
 }

@@ -18,15 +18,16 @@ import (
 )
 
 // Configuration returns the members that raft may have had at the entry applied. It reads the file of l.Snapshot
-// in dir, and returns nil if that file is missing.
+// in dir, and returns nil if that file is missing or has no configuration.
 //
 // The log does not show whether a change was refused or not. So the result also has members that were removed, or
-// never added. Voters has the voters of the snapshot and the promoted members. Learners has all others.
+// never added. Voters has the voters of the snapshot and the promoted members, unless the log removes them.
+// Learners has all others.
 func (l *Log) Configuration(fs vfs.FS, dir string, applied uint64) (*raftpb.ConfState, error) {
 	c := &raftpb.ConfState{}
 	if l.Snapshot > 0 {
 		var err error
-		if c, err = snapshotConfiguration(fs, dir, l.Snapshot); c == nil {
+		if c, err = snapshotConfiguration(fs, dir, l.Snapshot); len(c.GetVoters()) == 0 {
 			return nil, err
 		}
 	}
@@ -44,6 +45,9 @@ func (l *Log) Configuration(fs vfs.FS, dir string, applied uint64) (*raftpb.Conf
 		_ = json.Unmarshal(change.GetContext(), &context) // a removal has no context
 		switch id := change.GetNodeId(); {
 		case change.GetType() == raftpb.ConfChangeRemoveNode:
+			if slices.Contains(c.Voters, id) { // the database may have the removal already
+				c.Voters, c.Learners = slices.DeleteFunc(c.Voters, func(v uint64) bool { return v == id }), append(c.Learners, id)
+			}
 		case !context.Promote:
 			c.Learners = append(c.Learners, id)
 		case e.GetIndex() <= applied && slices.Contains(c.Learners, id): // the log also has promotions of unknown IDs

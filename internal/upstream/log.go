@@ -28,6 +28,8 @@ type Log struct {
 	Term    uint64
 	// HardState is the last HardState in the log.
 	HardState *raftpb.HardState
+	// Committed is the commit index that ReadLog has found in it.
+	Committed uint64
 	// Snapshot is the index of the newest snapshot at or below the commit index. The member's
 	// database includes all entries up to that index.
 	Snapshot uint64
@@ -71,8 +73,9 @@ func ReadLog(fs vfs.FS, dir string, after uint64) (*Log, error) {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 	}
+	r.log.Committed = r.log.HardState.GetCommit()
 	for _, index := range r.snapshots {
-		if index <= r.log.HardState.GetCommit() { // a later one may be incomplete
+		if index <= r.log.Committed { // a later one may be incomplete
 			r.log.Snapshot = max(r.log.Snapshot, index)
 		}
 	}

@@ -212,7 +212,7 @@ func TestMigrate_FromUpstreamAndBack(t *testing.T) {
 }
 
 // The restore of upstream 3.4 leaves the members of the old cluster in the database. It has the new ones only after
-// they have run.
+// they have run. It also keeps the term and the storage version of a snapshot of this program.
 func TestMigrate_FromARestoredUpstream(t *testing.T) {
 	t.Parallel()
 	debians, err := exec.LookPath("etcd")
@@ -222,7 +222,11 @@ func TestMigrate_FromARestoredUpstream(t *testing.T) {
 	}
 	x := build(t)
 	file := filepath.Join(t.TempDir(), "saved.db")
-	first := member.Of(t, debians)
+	first := member.Of(t, x.path("etcd"))
+	for range 4 { // each start raises the term
+		first.Start()
+		first.Stop()
+	}
 	first.Start()
 	x.run("etcdctl", "--endpoints", first.Address(), "snapshot", "save", file)
 	first.Kill()
@@ -321,4 +325,31 @@ func TestMigrate_KeepsTheHashAfterARaisedRevision(t *testing.T) {
 	x.run("etcdutl", "migrate", "--data-dir", dir, "--to-upstream", "--target-version", "3.4")
 	got, _ = on(debians)
 	require.Equal(t, wantBack, got)
+}
+
+// After a start, upstream 3.4 has entries of etcd 2 in its log. Only the next key moves its database past them.
+func TestMigrate_FromAnUpstreamThatWasJustRestarted(t *testing.T) {
+	t.Parallel()
+	debians, err := exec.LookPath("etcd")
+	if err != nil {
+		t.Skip("Debian's etcd is not installed")
+	}
+	x := build(t)
+	dir := filepath.Join(t.TempDir(), "data")
+	for i, program := range []string{debians, debians, x.path("etcd")} {
+		m := member.Of(t, program)
+		m.Args("--data-dir", dir)
+		m.Start()
+		c := connect(t, m.Address())
+		if i == 0 {
+			_, err = c.Put(t.Context(), "k", "v")
+			require.NoError(t, err)
+			_, err = c.Compact(t.Context(), 2, client.WithCompactPhysical()) // upstream commits its database
+			require.NoError(t, err)
+		}
+		got, err := c.Get(t.Context(), "k")
+		require.NoError(t, err)
+		require.Len(t, got.Kvs, 1)
+		m.Kill()
+	}
 }
