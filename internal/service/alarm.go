@@ -86,6 +86,9 @@ func (s *Service) raiseNoSpace(cost int64) {
 	s.Kick()
 }
 
+// costSlack is about the most by which the cost of a request exceeds its size.
+const costSlack = 64 << 10
+
 // overQuota receives the result of the barrier of raiseNoSpace.
 type overQuota struct {
 	service *Service

@@ -318,7 +318,7 @@ func (p *proposed) Done(result any, err error) {
 	}
 	if err != nil {
 		if errors.Is(err, machine.ErrOverQuota) {
-			p.service.raiseNoSpace(int64(len(p.message)))
+			p.service.raiseNoSpace(int64(len(p.message)) + costSlack)
 		}
 		fail(p.call, err)
 	} else {
