@@ -289,7 +289,7 @@ func (c *conversion) correctMembers(v *member.View, file *backup.File, log *upst
 	if err != nil || log.Term == 0 { // after a crash the log may lack the last applied entries
 		return err
 	}
-	conf, err := log.Configuration(c.FS, c.path(memberDir, "snap"), applied)
+	conf, err := log.Configuration(c.FS, c.path(memberDir, "snap"), applied, v.Removed)
 	if conf == nil {
 		return err
 	}
@@ -364,7 +364,8 @@ func hasPlainPassword(e *raftpb.Entry) bool {
 		return false
 	}
 	add, change := r.GetAuthUserAdd(), r.GetAuthUserChangePassword()
-	return add.GetPassword() != "" && add.GetHashedPassword() == "" || change.GetPassword() != "" && change.GetHashedPassword() == ""
+	return add.GetPassword() != "" && add.GetHashedPassword() == "" && !add.GetOptions().GetNoPassword() ||
+		change.GetPassword() != "" && change.GetHashedPassword() == ""
 }
 
 // switchOver moves the old data aside and puts the data of makingDir in its place. The data directory must be locked.

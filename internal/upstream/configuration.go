@@ -18,12 +18,13 @@ import (
 )
 
 // Configuration returns the members that raft may have had at the entry applied. It reads the file of l.Snapshot
-// in dir, and returns nil if that file is missing or has no configuration.
+// in dir, and returns nil if that file is missing or has no configuration. removed has the removals in the database,
+// which may be ahead of applied.
 //
 // The log does not show whether a change was refused or not. So the result also has members that were removed, or
 // never added. Voters has the voters of the snapshot and the promoted members, unless the log removes them.
 // Learners has all others.
-func (l *Log) Configuration(fs vfs.FS, dir string, applied uint64) (*raftpb.ConfState, error) {
+func (l *Log) Configuration(fs vfs.FS, dir string, applied uint64, removed []uint64) (*raftpb.ConfState, error) {
 	c := &raftpb.ConfState{}
 	if l.Snapshot > 0 {
 		var err error
@@ -31,6 +32,7 @@ func (l *Log) Configuration(fs vfs.FS, dir string, applied uint64) (*raftpb.Conf
 			return nil, err
 		}
 	}
+	gone := map[uint64]bool{}
 	for _, e := range l.changes {
 		if e.GetIndex() <= l.Snapshot {
 			continue
@@ -45,15 +47,16 @@ func (l *Log) Configuration(fs vfs.FS, dir string, applied uint64) (*raftpb.Conf
 		_ = json.Unmarshal(change.GetContext(), &context) // a removal has no context
 		switch id := change.GetNodeId(); {
 		case change.GetType() == raftpb.ConfChangeRemoveNode:
-			if slices.Contains(c.Voters, id) { // the database may have the removal already
-				c.Voters, c.Learners = slices.DeleteFunc(c.Voters, func(v uint64) bool { return v == id }), append(c.Learners, id)
-			}
+			gone[id] = gone[id] || e.GetIndex() <= applied || slices.Contains(removed, id)
 		case !context.Promote:
 			c.Learners = append(c.Learners, id)
 		case e.GetIndex() <= applied && slices.Contains(c.Learners, id): // the log also has promotions of unknown IDs
 			c.Voters = append(c.Voters, id)
 		}
 	}
+	c.Learners = append(c.Learners, c.Voters...)
+	c.Voters = slices.DeleteFunc(c.Voters, func(id uint64) bool { return gone[id] })
+	c.Learners = slices.DeleteFunc(c.Learners, func(id uint64) bool { return slices.Contains(c.Voters, id) })
 	return c, nil
 }
 
