@@ -14,7 +14,7 @@ import (
 // appends is the append stage, as the loop sees it.
 type appends struct {
 	running  int               // tasks handed to the append goroutine
-	proposed bool              // this member has proposed a batch since the last tasks came back
+	ahead    int               // running tasks that were running at the last proposal of this member, too
 	changing int               // running tasks that commit a configuration change
 	since    time.Duration     // when the oldest running task reached the head of the queue
 	lastSync time.Duration     // the duration of the last sync
@@ -66,7 +66,7 @@ func (s *appends) handOver(tasks []*raft.Append, now time.Duration) {
 func (s *appends) takeBack(tasks []*raft.Append, sync, now time.Duration) {
 	s.running -= len(tasks)
 	s.changing -= committingChanges(tasks)
-	s.since, s.proposed = now, false
+	s.since, s.ahead = now, max(s.ahead-len(tasks), 0)
 	if sync > 0 {
 		s.lastSync = sync
 	}

@@ -9,10 +9,13 @@ import (
 )
 
 // wantsProposals reports whether the loop takes proposals from the inbox. While two tasks are being written, new
-// proposals gather into one batch for each sync. While the unapplied entries exceed maxLogBytes, the forwarded
-// proposals exceed maxForwardedBytes, or proposals are held, new ones stay in the inbox, which is bounded.
+// proposals gather into a batch. Other members may keep the disk busy for ever, so the batch waits only for the
+// tasks that preceded the last one.
+//
+// While the unapplied entries exceed maxLogBytes, the forwarded proposals exceed maxForwardedBytes, or proposals
+// are held, new ones stay in the inbox, which is bounded.
 func (r *Core) wantsProposals() bool {
-	if r.appends.running >= 2 && r.appends.proposed || len(r.held) > 0 {
+	if r.appends.running >= 2 && r.appends.ahead > 0 || len(r.held) > 0 {
 		return false
 	}
 	return r.c.Node.UnappliedBytes() <= maxLogBytes && !r.forwardsTooMuch()
@@ -20,7 +23,7 @@ func (r *Core) wantsProposals() bool {
 
 // propose registers the callers of the batch and offers the proposals to raft.
 func (r *Core) propose() {
-	r.appends.proposed = true
+	r.appends.ahead = r.appends.running
 	r.calls.add(r.in.proposals)
 	r.offer(r.in.proposals)
 }

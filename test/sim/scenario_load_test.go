@@ -112,15 +112,16 @@ func TestProposals_LeaveAFollowerWithASlowDisk(t *testing.T) {
 			}
 			c.settle()
 		}
-		if round == 1 {
-			require.NoError(t, third.core.Propose(1, putData(1, "own", 1), &own))
+		if round == 1 || round == 2 {
+			require.NoError(t, third.core.Propose(uint64(round), putData(uint64(round), "own", 1), &own))
 		}
 		if len(syncing) > 0 {
 			third.core.WriteLog(syncing)
 		}
 		require.NoError(t, third.core.Turn())
 	}
-	require.True(t, slices.ContainsFunc(third.sent, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgProp }))
+	forwarded := slices.DeleteFunc(third.sent, func(m *raftpb.Message) bool { return m.GetType() != raftpb.MsgProp })
+	require.Len(t, forwarded, 2)
 }
 
 // A follower gets more than the leader accepts while nothing is committed.
