@@ -69,6 +69,16 @@ func (x tools) run(name string, args ...string) string {
 	return string(out)
 }
 
+// debian returns the path of a program of Debian's etcd. It skips the test if that is not installed.
+func debian(t *testing.T, name string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	if err != nil {
+		t.Skipf("Debian's %s is not installed", name)
+	}
+	return path
+}
+
 func connect(t testing.TB, endpoint string) *client.Client {
 	t.Helper()
 	c, err := client.New(t.Context(), client.Config{Endpoints: []string{endpoint}})
@@ -159,10 +169,7 @@ func TestRestore_ClusterThatGrows(t *testing.T) {
 // etcd after that.
 func TestMigrate_FromUpstreamAndBack(t *testing.T) {
 	t.Parallel()
-	debians, err := exec.LookPath("etcd")
-	if err != nil {
-		t.Skip("Debian's etcd is not installed")
-	}
+	debians := debian(t, "etcd")
 	x := build(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	on := func(binary string) (*member.Member, *client.Client) {
@@ -215,11 +222,7 @@ func TestMigrate_FromUpstreamAndBack(t *testing.T) {
 // they have run. It also keeps the term and the storage version of a snapshot of this program.
 func TestMigrate_FromARestoredUpstream(t *testing.T) {
 	t.Parallel()
-	debians, err := exec.LookPath("etcd")
-	tool, errTool := exec.LookPath("etcdctl")
-	if err != nil || errTool != nil {
-		t.Skip("Debian's etcd is not installed")
-	}
+	debians, tool := debian(t, "etcd"), debian(t, "etcdctl")
 	x := build(t)
 	file := filepath.Join(t.TempDir(), "saved.db")
 	first := member.Of(t, x.path("etcd"))
@@ -256,10 +259,7 @@ func TestMigrate_FromARestoredUpstream(t *testing.T) {
 // No key is written after the restore, so only the compaction has the raised revision.
 func TestMigrate_KeepsARaisedRevision(t *testing.T) {
 	t.Parallel()
-	debians, err := exec.LookPath("etcd")
-	if err != nil {
-		t.Skip("Debian's etcd is not installed")
-	}
+	debians := debian(t, "etcd")
 	x := build(t)
 	file, dir := filepath.Join(t.TempDir(), "saved.db"), filepath.Join(t.TempDir(), "data")
 	first := member.Of(t, x.path("etcd"))
@@ -281,10 +281,7 @@ func TestMigrate_KeepsARaisedRevision(t *testing.T) {
 // Upstream 3.5 and later leave an empty record when they restore with --bump-revision. The test writes it.
 func TestMigrate_KeepsTheHashAfterARaisedRevision(t *testing.T) {
 	t.Parallel()
-	debians, err := exec.LookPath("etcd")
-	if err != nil {
-		t.Skip("Debian's etcd is not installed")
-	}
+	debians := debian(t, "etcd")
 	x := build(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	// on starts a member, and returns its hash before and after it writes and compacts.
@@ -330,10 +327,7 @@ func TestMigrate_KeepsTheHashAfterARaisedRevision(t *testing.T) {
 // After a start, upstream 3.4 has entries of etcd 2 in its log. Only the next key moves its database past them.
 func TestMigrate_FromAnUpstreamThatWasJustRestarted(t *testing.T) {
 	t.Parallel()
-	debians, err := exec.LookPath("etcd")
-	if err != nil {
-		t.Skip("Debian's etcd is not installed")
-	}
+	debians := debian(t, "etcd")
 	x := build(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	for i, program := range []string{debians, debians, x.path("etcd")} {
@@ -342,7 +336,7 @@ func TestMigrate_FromAnUpstreamThatWasJustRestarted(t *testing.T) {
 		m.Start()
 		c := connect(t, m.Address())
 		if i == 0 {
-			_, err = c.Put(t.Context(), "k", "v")
+			_, err := c.Put(t.Context(), "k", "v")
 			require.NoError(t, err)
 			_, err = c.Compact(t.Context(), 2, client.WithCompactPhysical()) // upstream commits its database
 			require.NoError(t, err)
