@@ -53,7 +53,7 @@ func (w *Writer) base(stop <-chan struct{}) error {
 	if err := w.owner.confirm(); err != nil {
 		return err
 	}
-	if err := prune(w.o.FS, w.o.Dir, w.o.Now(), w.o.Retention, time.Duration(w.sinceBase.Load())); err != nil { // first, or a full disk would stay full
+	if err := w.prune(w.o.Now()); err != nil { // first, or a full disk would stay full
 		w.o.Logger.Warn("old files of the archive could not be deleted", zap.String("dir", w.o.Dir), zap.Error(err))
 	}
 	s, err := w.o.Base()

@@ -217,7 +217,12 @@ func (w *Writer) makeRoom() {
 		return
 	}
 	w.pruned = now
-	_ = prune(w.o.FS, w.o.Dir, now, w.o.Retention, time.Duration(w.sinceBase.Load())) // the caller returns the error of the write
+	_ = w.prune(now) // the caller returns the error of the write
+}
+
+// prune deletes the files that the retention does not need at the time now.
+func (w *Writer) prune(now time.Time) error {
+	return prune(w.o.FS, w.o.Dir, now, w.o.Retention, time.Duration(w.sinceBase.Load()))
 }
 
 // append writes records, durably. Their indexes may have gaps where the member installed a snapshot of the
