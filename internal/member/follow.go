@@ -11,7 +11,7 @@ import (
 // Such a database may have the members and the removals of the cluster from which it was restored, and may lack
 // a promotion.
 //
-// Follow drops the members that are not in c, and makes the voters of c voters that are not removed. It returns the
+// Follow drops the members that are not in c. It promotes the voters of c, and forgets their removals. It returns the
 // IDs of the members that it has dropped or promoted. It fails if a voter of c is missing.
 func (v *View) Follow(c *raftpb.ConfState) (corrected []uint64, err error) {
 	for _, id := range c.GetVoters() {
