@@ -91,7 +91,8 @@ func (c *Conn) onPing(f *http2.PingFrame) error {
 		c.mu.Unlock()
 		return err
 	}
-	c.mu.out.ctl = appendPing(c.mu.out.ctl, true, f.Data)
+	p, now := &c.pings, c.s.now()
+	c.ackLocked(f.Data, now)
 	ok := c.controlLocked()
 	// Clients send a PING after received DATA to measure the bandwidth. Such a PING is not a
 	// strike.
@@ -102,7 +103,6 @@ func (c *Conn) onPing(f *http2.PingFrame) error {
 	if !ok {
 		return errDead
 	}
-	p, now := &c.pings, c.s.now()
 	least := c.s.limits.PingInterval
 	if idle {
 		least = c.s.limits.PingIdleInterval
@@ -118,4 +118,23 @@ func (c *Conn) onPing(f *http2.PingFrame) error {
 		}
 	}
 	return nil
+}
+
+const (
+	busyPings = 10 * time.Millisecond // a client is busy if its PINGs are closer together
+	ackDelay  = 40 * time.Millisecond // how long the acknowledgement for a busy client waits at most
+)
+
+// ackLocked queues the acknowledgement of a PING. grpc-go sends a PING whenever it receives DATA and has no PING in
+// flight. If each got a write of its own, a busy client would cause up to two writes for each call. So its
+// acknowledgement follows the next output, or is sent by the timer.
+func (c *Conn) ackLocked(data [8]byte, now int64) {
+	o := &c.mu.out
+	if o.wrote && len(o.ack) == 0 && c.pings.last != 0 && now-c.pings.last < int64(busyPings) {
+		o.ack = appendPing(o.ack, true, data)
+		c.wakeAtLocked(now + int64(ackDelay))
+		return
+	}
+	o.ctl, o.ack = append(o.ctl, o.ack...), o.ack[:0]
+	o.ctl = appendPing(o.ctl, true, data)
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // A connection has one timer for all its deadlines: to expire calls, to check a silent client,
-// to end a drain, to release the reserve, and to free buffers. The timer is set to the earliest
-// of them, and onTimer checks all.
+// to end a drain, to release the reserve, to acknowledge a PING, and to free buffers. The timer is
+// set to the earliest of them, and onTimer checks all.
 
 const (
 	reserveStall = time.Second     // how long the reserve alone may block bulk replies
@@ -63,6 +63,7 @@ func (c *Conn) onTimer() {
 		}
 	}
 	c.giveBackLocked(now)
+	o.ctl, o.ack = append(o.ctl, o.ack...), o.ack[:0]
 	if c.mu.drainPhase == drainAsked {
 		if now >= c.mu.drainAt {
 			c.drainLastLocked()

@@ -10,6 +10,7 @@ import (
 type outbox struct {
 	ctl     []byte // control frames, sent before out
 	out     []byte // complete frames, within the client's windows
+	ack     []byte // the acknowledgement of a PING, which waits for other output; see ackLocked
 	sending []byte // the unsent rest of buf
 	buf     []byte // the memory of sending, swapped with out
 	writing bool   // a goroutine is writing sending, without the lock
@@ -92,6 +93,7 @@ func (c *Conn) takeLocked() {
 	if len(o.ctl)+len(o.out) == 0 {
 		return
 	}
+	o.out, o.ack = append(o.out, o.ack...), o.ack[:0]
 	spare := o.buf
 	if cap(spare) > keepBuffer {
 		spare = nil
