@@ -6,7 +6,8 @@ import "go.etcd.io/raft/v3/raftpb"
 // or they are lost. A leader that has failed relays nothing. So its unanswered proposals, the orphans, time out as
 // soon as an entry of a later term is applied, seconds before their deadline.
 //
-// They are not proposed again. The old leader may only be paused, and relay them later.
+// They are not proposed again. The old leader may only be paused. If it runs another program or an earlier version, it may
+// relay them later.
 
 // silentTicks is how long a leader must have been silent at the end of its term to count as failed. A leader sends a
 // heartbeat at each tick, and an election timeout has at least five ticks.

@@ -10,6 +10,9 @@ import (
 // know that a proposal was dropped. So the proposals are kept here, for up to half of RequestTicks, until this
 // member leads again or can forward them to the next leader. A dropped proposal is in no log, so none is logged
 // twice.
+//
+// A leader that has lost its leadership without a transfer relays nothing. It was probably cut off or paused. Its
+// followers have then failed their proposals (orphans.go), and their clients have gone on to later writes.
 
 // maxRelayedBytes limits the proposals that are kept. Above it they are dropped.
 const maxRelayedBytes = 16 << 20
@@ -18,6 +21,7 @@ const maxRelayedBytes = 16 << 20
 type relayed struct {
 	messages []keptMessage
 	bytes    int
+	resume   int64 // tick before which proposals are dropped
 }
 
 type keptMessage struct {
@@ -29,12 +33,23 @@ type keptMessage struct {
 // relay processes proposals of another member.
 func (r *Core) relay(m *raftpb.Message) {
 	k := &r.relayed
+	if r.noteDeposition(); r.now < k.resume && !r.c.Node.Status().IsLeader {
+		return
+	}
 	if !r.handsOver(m) && len(k.messages) == 0 && r.accepts(m) {
 		return
 	}
 	if size := proto.Size(m); k.bytes+size <= maxRelayedBytes {
 		k.messages = append(k.messages, keptMessage{m, size, r.now + r.c.RequestTicks/2})
 		k.bytes += size
+	}
+}
+
+// noteDeposition drops the proposals of other members for RequestTicks if this member has lost its leadership without a
+// transfer since the status was published.
+func (r *Core) noteDeposition() {
+	if was := r.status.Load(); was != nil && was.IsLeader && !was.Transferring && !r.c.Node.Status().IsLeader {
+		r.relayed = relayed{resume: r.now + r.c.RequestTicks}
 	}
 }
 
@@ -53,6 +68,7 @@ func (r *Core) accepts(m *raftpb.Message) bool {
 
 // relayAgain processes the kept proposals, until raft drops one again.
 func (r *Core) relayAgain() {
+	r.noteDeposition()
 	k := &r.relayed
 	n := 0
 	for ; n < len(k.messages); n++ {

@@ -44,6 +44,7 @@ func (r *Core) Serving() <-chan struct{} { return r.serving }
 
 // publish publishes the status for other goroutines.
 func (r *Core) publish() {
+	r.noteDeposition()
 	node := r.c.Node
 	s := Status{
 		Status: node.Status(), CanReadLocally: node.CanReadLocally(), Progress: r.progress,
