@@ -173,13 +173,15 @@ func TestDeployments_StartAMember(t *testing.T) {
 }
 
 func TestMemberAdd_IsRefusedWhileAMemberHasASocket(t *testing.T) {
-	c := testConfig(t)
+	c := clusterOf(t, 1)[0]
+	second := joins(t, "second", []*Config{c})
 	c.InitialCluster, c.InitialAdvertisePeerURLs = "", mustURLs("unix://peers:1")
 	root := somebody{t: t, conn: dial(t, start(t, c))}
-	add := &pb.MemberAddRequest{PeerURLs: []string{"http://" + member.FreeAddress(t)}, IsLearner: true}
+	add := &pb.MemberAddRequest{PeerURLs: urlStrings(second.ListenPeerURLs)}
 	_, err := ask[pb.MemberAddResponse](root, "Cluster/MemberAdd", add)
 	require.ErrorContains(t, err, "has a socket as its peer URL")
 	id := must[pb.MemberListResponse](root, "Cluster/MemberList", &pb.MemberListRequest{}).Members[0].ID
-	must[pb.MemberUpdateResponse](root, "Cluster/MemberUpdate", &pb.MemberUpdateRequest{ID: id, PeerURLs: []string{"http://" + member.FreeAddress(t)}})
+	must[pb.MemberUpdateResponse](root, "Cluster/MemberUpdate", &pb.MemberUpdateRequest{ID: id, PeerURLs: urlStrings(c.ListenPeerURLs)})
 	must[pb.MemberAddResponse](root, "Cluster/MemberAdd", add)
+	require.NoError(t, put(t, dial(t, startAll(t, []*Config{second})[0]), "k", 1), "the new member reaches the first one without its restart")
 }

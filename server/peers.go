@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,6 +49,7 @@ func (m *Member) ownPeerURLs() []string {
 			urls = append(urls, u)
 		}
 	}
+	urls = slices.DeleteFunc(urls, func(u string) bool { return strings.HasPrefix(u, "unix") })
 	if peer.CheckURLs(urls) != nil {
 		return advertised
 	}
@@ -256,6 +258,7 @@ func (p *peers) routineFollow() {
 func (p *peers) follow() {
 	members := p.m.state.View().Members
 	p.chronicle.note(members)
+	p.transport.Advertise(p.m.ownPeerURLs())
 	for id := range p.known {
 		if _, ok := members.Get(id); !ok {
 			delete(p.known, id)

@@ -105,7 +105,7 @@ func (t *Transport) stamp(h http.Header) {
 	h.Set(headerVersion, t.cfg.Version)
 	h.Set(headerMinVersion, minVersion)
 	h.Set(headerCluster, t.cluster)
-	h.Set(headerURLs, strings.Join(t.cfg.PeerURLs, ","))
+	h.Set(headerURLs, *t.urls.Load())
 	h.Set(HeaderArchive, archiveFormat)
 	h.Set(StoreFormat, newStoreFormat)
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,6 +35,7 @@ type Transport struct {
 	bulk           *http.Client
 
 	links                        atomic.Pointer[map[uint64]*link] // replaced, never changed
+	urls                         atomic.Pointer[string]           // the own peer URLs as headers have them
 	heartbeatBytes, unidentified atomic.Uint64
 	saidURLs, saidCluster        sometimes
 	saidTo, saidRefused          sometimes
@@ -61,6 +63,7 @@ func newTransport(cfg Config, timing timing) (*Transport, error) {
 	}))
 	t.stopped, t.stop = context.WithCancel(context.Background())
 	t.links.Store(&map[uint64]*link{})
+	t.Advertise(cfg.PeerURLs)
 	dial := dialer{tls: cfg.TLS, timeout: cfg.DialTimeout, local: cfg.LocalAddr}
 	t.streams = dial.client(timing.idle, timing.idle)
 	t.posts = dial.client(0, timing.post)
@@ -228,6 +231,22 @@ func (t *Transport) ActiveSince(id uint64) time.Time {
 		return l.status.activeSince()
 	}
 	return time.Time{}
+}
+
+// Mixed reports whether another member ran upstream's etcd at the last exchange with it.
+func (t *Transport) Mixed() bool {
+	for _, l := range *t.links.Load() {
+		if !l.remote && SnapshotFormat(l.format.Load()) == SnapshotUpstream {
+			return true
+		}
+	}
+	return false
+}
+
+// Advertise replaces Config.PeerURLs for later requests.
+func (t *Transport) Advertise(urls []string) {
+	list := strings.Join(urls, ",")
+	t.urls.Store(&list)
 }
 
 // Members returns the IDs of the members that were added, in ascending order.
