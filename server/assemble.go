@@ -129,7 +129,7 @@ func (m *Member) newService(answers *service.Answers, began time.Time) *service.
 		Space:           m.space,
 		Leases:          m.leases,
 		RequestTimeout:  requestTimeout + 2*c.ElectionTimeout,
-		Peers:           service.Peers{ActiveSince: m.peers.transport.ActiveSince, Promote: m.peers.promote, Renew: m.peers.renew, TimeToLive: m.peers.timeToLive},
+		Peers:           service.Peers{ActiveSince: m.peers.transport.ActiveSince, Mixed: m.peers.transport.Mixed, Promote: m.peers.promote, Renew: m.peers.renew, TimeToLive: m.peers.timeToLive},
 		StrictReconfig:  c.StrictReconfigCheck,
 		Watch: service.WatchConfig{
 			ProgressInterval: c.WatchProgressInterval,

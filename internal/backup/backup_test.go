@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/internal/lease"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/store"
@@ -211,4 +212,19 @@ func TestVerify_FindsDamage(t *testing.T) {
 	refused(good[:len(good)-4096], "cut off")
 	refused([]byte("key=value\n"), "not a bbolt database")
 	refused(nil, "not a bbolt database")
+}
+
+func TestWriteTo_GivesLeasesTheirFullTTL(t *testing.T) {
+	s := restored(t, upstreams(t), Options{})
+	leases, err := lease.Load(s)
+	require.NoError(t, err)
+	b := s.NewBatch()
+	leases.Grant(b, 77, 60)
+	leases.Checkpoint(b, 77, 5)
+	require.NoError(t, b.Commit())
+
+	leases, err = lease.Load(restored(t, saved(t, s), Options{}))
+	require.NoError(t, err)
+	got, _ := leases.Get(77)
+	require.Equal(t, lease.Lease{ID: 77, TTL: 60}, got)
 }

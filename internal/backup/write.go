@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/api/leasepb"
 	"etcd.alt/api/version"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/bolt"
@@ -318,11 +319,16 @@ func (f *Snapshot) markRevision(last int64, put func(key, value []byte) error) e
 	return nil
 }
 
+// leases writes the leases without their checkpoints. Upstream's etcd would renew a lease only to the remaining TTL in the
+// file, but answer with the full TTL.
 func (f *Snapshot) leases(put func(key, value []byte) error) error {
 	leases := f.store.Space(store.SpaceLease, nil)
 	defer leases.Close()
 	for leases.Next() {
 		value, err := leases.Value()
+		if err == nil {
+			value, err = withFullTTL(value)
+		}
 		if err == nil {
 			err = put(leases.Key(), value)
 		}
@@ -331,6 +337,15 @@ func (f *Snapshot) leases(put func(key, value []byte) error) error {
 		}
 	}
 	return leases.Close()
+}
+
+func withFullTTL(record []byte) ([]byte, error) {
+	var l leasepb.Lease
+	if err := l.UnmarshalVT(record); err != nil || l.RemainingTTL == 0 {
+		return record, err
+	}
+	l.RemainingTTL = 0
+	return l.MarshalVT()
 }
 
 // hexID returns an id as upstream's files have it.

@@ -301,6 +301,18 @@ func (k *Keeper) CheckpointApplied(id int64, mark uint32, now time.Duration) (tt
 	return k.Renew(id, now)
 }
 
+// Reset gives the full TTL and the extension to each lease that may have less than its full TTL in the log, unless it has
+// ended. It returns these leases, for checkpoints with the full TTL.
+func (k *Keeper) Reset(now time.Duration) (leases []Lease) {
+	for _, t := range k.queue {
+		if t.short && t.weight == 0 && now < t.deadline {
+			t.deadline = max(t.deadline, after(after(now, k.pace.Extension), t.ttl))
+			leases = append(leases, Lease{ID: t.id, TTL: int64(t.ttl / time.Second)})
+		}
+	}
+	return leases
+}
+
 // Left returns the remaining time of a lease, 0 if it has ended. ok is false if the lease does
 // not exist.
 func (k *Keeper) Left(id int64, now time.Duration) (left time.Duration, ok bool) {

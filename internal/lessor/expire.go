@@ -2,6 +2,7 @@ package lessor
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -66,8 +67,14 @@ func (l *Lessor) tick() (more bool) {
 		c.wakeLocked()
 		return false
 	}
+	mixed := l.c.Mixed()
+	if !mixed {
+		c.mu.reset = 0
+	} else if c.mu.reset != k.Term() && l.resetLocked(k) == nil {
+		c.mu.reset = k.Term()
+	}
 	due := k.Look(c.now(), func(id int64) int { return view.Leases.CountKeys(id, countedKeys) })
-	if len(due.Checkpoint) > 0 {
+	if len(due.Checkpoint) > 0 && !mixed {
 		_ = l.checkpointLocked(k.Term(), due.Checkpoint, dropped{}) // a later checkpoint makes up for a lost one
 	}
 	if len(due.Revoke) > 0 {
@@ -77,6 +84,19 @@ func (l *Lessor) tick() (more bool) {
 		l.c.Replica.Kick()
 	}
 	return due.More
+}
+
+// resetLocked logs the full TTL of all leases that have a checkpoint. A cluster with a member of upstream must have no
+// checkpoints. With its default settings, such a leader renews a lease only to the remaining TTL of the checkpoint, but
+// answers with the full TTL. It also leaves the checkpoint in the log, so the next leader would end the lease early, too.
+func (l *Lessor) resetLocked(k *lease.Keeper) error {
+	defer l.c.Replica.Kick()
+	for leases := range slices.Chunk(k.Reset(l.c.Clock.now()), lease.MostCheckpoints) {
+		if err := l.checkpointLocked(k.Term(), leases, dropped{}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // revocationBlocked reports whether leases cannot be revoked at present: the alarm CORRUPT

@@ -19,6 +19,8 @@ type Config struct {
 	Replica  *replica.Replica
 	// View returns the published state.
 	View func() *machine.View
+	// Mixed reports whether another member is known to run upstream's etcd.
+	Mixed func() bool
 	// Renew and TimeToLive ask the leader about a lease, at one of its peer URLs. errs.LeaseNotFound is a final
 	// answer; after any other error the call is retried.
 	Renew      func(ctx context.Context, urls []string, id int64) (ttl int64, err error)

@@ -29,7 +29,8 @@ type leader struct {
 	now atomic.Int64
 	// onNow, if set, is called by the next reader of the clock.
 	onNow atomic.Pointer[func()]
-	disk  sync.Mutex // the log cannot be written while it is held
+	mixed atomic.Bool // another member runs upstream's etcd
+	disk  sync.Mutex  // the log cannot be written while it is held
 }
 
 func lead(t *testing.T) *leader {
@@ -60,7 +61,7 @@ func lead(t *testing.T) *leader {
 	})
 	stop := make(chan struct{})
 	p := proposer.New(proposer.Config{Replica: r, View: st.View, FirstID: 1, RequestTimeout: time.Minute, Stop: stop})
-	m.Lessor = New(Config{Clock: clock, Proposer: p, Replica: r, View: st.View, Stop: stop})
+	m.Lessor = New(Config{Clock: clock, Proposer: p, Replica: r, View: st.View, Mixed: m.mixed.Load, Stop: stop})
 	t.Cleanup(func() {
 		close(stop)
 		require.NoError(t, r.Close())

@@ -81,6 +81,8 @@ type Peers struct {
 	// ActiveSince returns the time at which a member became connected, or zero if it is not
 	// connected.
 	ActiveSince func(id uint64) time.Time
+	// Mixed reports whether another member is known to run upstream's etcd.
+	Mixed func() bool
 	// Promote asks a member at one of its peer URLs to promote a learner, for the user of the
 	// token. Errors that the member answers with are from package errs.
 	Promote func(ctx context.Context, urls []string, id uint64, token string) error
@@ -131,7 +133,7 @@ func New(c Config) *Service {
 	s.snapshots, s.hashes = make(chan struct{}, maxSnapshots), make(chan struct{}, maxHashes)
 	s.proposer = proposer.New(proposer.Config{Replica: c.Replica, View: c.Machine.View, FirstID: c.FirstID, RequestTimeout: c.RequestTimeout, Stop: s.stop})
 	s.lessor = lessor.New(lessor.Config{
-		Clock: c.Leases, Proposer: s.proposer, Replica: c.Replica, View: c.Machine.View,
+		Clock: c.Leases, Proposer: s.proposer, Replica: c.Replica, View: c.Machine.View, Mixed: c.Peers.Mixed,
 		Renew: c.Peers.Renew, TimeToLive: c.Peers.TimeToLive, Stop: s.stop,
 	})
 	s.access = access.New(access.Config{
@@ -445,6 +447,14 @@ func (s *Service) linearizable(c *rpc.Call, read func(), failed func(error)) {
 	if err := s.c.Replica.Read(b); err != nil {
 		b.fail(err)
 	}
+}
+
+// catchUp is linearizable for a goroutine that may block.
+func (s *Service) catchUp(ctx context.Context) error {
+	if s.c.Replica.CanReadLocally() {
+		return nil
+	}
+	return s.proposer.Barrier(ctx)
 }
 
 // maxBarrierBytes limits the memory of all requests that wait for a barrier before their access
