@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -47,4 +48,30 @@ func Restore(b *store.Batch, enabled bool, revision uint64, users []*authpb.User
 	}
 	s.writeMeta(b)
 	return nil
+}
+
+// Inherit copies into a restored state what the other source does not record. The view before is an earlier state of
+// the same cluster.
+//
+// A user with the same password hash counts as the same user, and so keeps its watchers. Tokens stay valid only if the
+// auth revision is the same. Otherwise authentication may have been disabled meanwhile.
+func (s *State) Inherit(b *store.Batch, before *View) {
+	now := s.View()
+	unchanged := now.Revision == before.Revision
+	for _, name := range now.Users() {
+		u, _ := now.User(name)
+		old, ok := before.User(name)
+		if !ok || !bytes.Equal(old.Hash, u.Hash) {
+			continue
+		}
+		heir := &User{Name: u.Name, Hash: u.Hash, NoPassword: u.NoPassword, Roles: u.Roles, Made: old.Made, Changed: u.Changed}
+		if unchanged {
+			heir.Changed = old.Changed
+		}
+		s.setUser(b, heir)
+	}
+	if before.Disabled != 0 {
+		s.disabled = before.Disabled
+		s.writeMeta(b)
+	}
 }

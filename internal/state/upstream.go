@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"etcd.alt/internal/auth"
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/store"
@@ -67,7 +68,12 @@ func (s *State) ReceiveDatabase(m *raftpb.SnapshotMetadata, r io.Reader) error {
 		// The term in the database is that of its last entry. The term in the message takes
 		// precedence.
 		a.Term, a.ConfState = m.GetTerm(), m.GetConfState()
+		users, err := auth.Load(to)
+		if err != nil {
+			return err
+		}
 		b := to.NewBatch()
+		users.Inherit(b, s.View().Auth)
 		b.SetApplied(a)
 		return b.Commit()
 	})

@@ -9,12 +9,15 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/auth"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/store"
@@ -127,4 +130,55 @@ func TestReceiveDatabase_SnapshotOfUpstream(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, first, second)
 	require.Equal(t, v.Members, other.View().Members)
+}
+
+// Watchers end if the field Made of their user changes, and tokens if the field Changed passes them.
+func TestReceiveDatabase_KeepsWhatIsKnownOfUsers(t *testing.T) {
+	m, database := recorded(t)
+	// member returns a state that has applied the requests after the recorded snapshot.
+	member := func(requests ...*pb.InternalRaftRequest) *State {
+		at := m.GetSnapshot().GetMetadata()
+		s := joining(t, 0x3724874163cc48c8, m.GetTo())
+		require.NoError(t, s.ReceiveDatabase(at, bytes.NewReader(database)))
+		require.NoError(t, s.Install(at))
+		for i, r := range requests {
+			r.Header = &pb.RequestHeader{ID: 1}
+			data, err := r.MarshalVT()
+			require.NoError(t, err)
+			entry := &raftpb.Entry{Index: proto.Uint64(at.GetIndex() + 1 + uint64(i)), Term: at.Term, Data: data}
+			_, _, err = s.Apply([]*raftpb.Entry{entry}, func(uint64) bool { return true }, func(_ uint64, _ any, err error) { require.NoError(t, err) })
+			require.NoError(t, err)
+		}
+		return s
+	}
+	add := func(name, hash string) *pb.InternalRaftRequest {
+		return &pb.InternalRaftRequest{AuthUserAdd: &pb.AuthUserAddRequest{Name: name, HashedPassword: hash}}
+	}
+	known := []*pb.InternalRaftRequest{add("alice", "AAAA"), add("bob", "BBBB"), add("carol", "CCCC")}
+	// catchUp returns the users of a member before and after a snapshot with the missed requests.
+	catchUp := func(missed ...*pb.InternalRaftRequest) (before, after *auth.View) {
+		leader, follower := member(slices.Concat(known, missed)...), member(known...)
+		before = follower.View().Auth
+		at, err := leader.Checkpoint()
+		require.NoError(t, err)
+		_, sent, err := leader.OpenDatabase(at)
+		require.NoError(t, err)
+		require.NoError(t, follower.ReceiveDatabase(at, sent))
+		require.NoError(t, sent.Close())
+		require.NoError(t, follower.Install(at))
+		return before, follower.View().Auth
+	}
+	user := func(v *auth.View, name string) *auth.User {
+		u, ok := v.User(name)
+		require.True(t, ok)
+		return u
+	}
+
+	before, after := catchUp(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("k")}})
+	require.Equal(t, user(before, "alice"), user(after, "alice"))
+
+	before, after = catchUp(&pb.InternalRaftRequest{AuthUserDelete: &pb.AuthUserDeleteRequest{Name: "bob"}}, add("bob", "DDDD"))
+	require.Equal(t, user(before, "alice").Made, user(after, "alice").Made)
+	require.Equal(t, after.Revision, user(after, "alice").Changed)
+	require.Equal(t, after.Revision, user(after, "bob").Made)
 }
