@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -268,6 +269,26 @@ func (g *group) endLocked(w *watcher, last *response) {
 	default:
 		g.pushLocked(w.stream, w.id, last)
 		g.removeLocked(w)
+		if strings.HasSuffix(last.reason, errs.PermissionDenied.Error()) {
+			w.stream.revoked = true
+			w.stream.endIfUselessLocked()
+		}
+	}
+}
+
+// halfClose records that a client sends no more requests on a stream.
+func (g *group) halfClose(cs *clientStream) {
+	g.mu.Lock()
+	defer g.unlock()
+	cs.halfClosed = true
+	cs.endIfUselessLocked()
+}
+
+// endIfUselessLocked fails a stream that can never send an event again because of a lost permission, as a member does.
+// Some clients of the gateway ignore the cancellation of a watcher.
+func (cs *clientStream) endIfUselessLocked() {
+	if cs.halfClosed && cs.revoked && len(cs.watchers) == 0 {
+		cs.end(status.Error(errs.Status(errs.PermissionDenied)))
 	}
 }
 

@@ -151,6 +151,7 @@ func (p *Proxy) Close() error {
 }
 
 func (p *Proxy) close() error {
+	p.server.StopAccepting() // a client that reconnects at once must go to another proxy
 	p.watches.end(errs.Stopped)
 	p.renewals.end()
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)

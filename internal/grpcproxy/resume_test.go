@@ -174,3 +174,20 @@ func TestWatch_InTheFutureDelaysNoProgressOfOthers(t *testing.T) {
 	}
 	require.Equal(t, []string{"k=v@4"}, future.events(1))
 }
+
+func TestWatch_HalfClosedStreamFailsWithItsLastPermission(t *testing.T) {
+	r := newRig(t)
+	tokens := r.withUsers()
+	open, closed := r.watch(tokens["alice"]), r.watch(tokens["alice"])
+	open.create(watchOf("alice/k"))
+	closed.create(watchOf("alice/k"))
+	require.NoError(t, closed.CloseSend())
+	_, err := r.client(r.member, func(c *client.Config) { c.Token = tokens["root"] }).UserRevokeRole(r.ctx, "alice", "alice")
+	require.NoError(t, err)
+
+	require.True(t, closed.next().Canceled)
+	require.Equal(t, codes.PermissionDenied, status.Code(closed.RecvMsg(&pb.WatchResponse{})))
+	require.True(t, open.next().Canceled)
+	open.ask(watchOf("alice/k"))
+	require.True(t, open.next().Created, "the other stream takes more requests")
+}

@@ -108,6 +108,9 @@ type clientStream struct {
 	asked    bool       // the client waits for a progress response
 	askedAt  int64
 	touched  bool // the stream has responses that group.unlock must flush
+	// halfClosed means that the client sends no more requests. revoked means that the member has ended a watcher for
+	// a lost permission.
+	halfClosed, revoked bool
 }
 
 // watcher is one of a client's watches.
@@ -160,6 +163,7 @@ func (cs *clientStream) run() error {
 		}
 		request, err := cs.rpc.Recv()
 		if errors.Is(err, io.EOF) {
+			cs.g.halfClose(cs)
 			select {
 			case <-cs.ended:
 			case <-cs.ctx.Done():
