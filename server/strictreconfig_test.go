@@ -61,3 +61,14 @@ func TestStrictReconfigCheck_NeedsSteadyConnections(t *testing.T) {
 		})
 	}
 }
+
+func TestStrictReconfigCheck_AnswersWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	m := startAll(t, clusterOf(t, 1))[0]
+	conn := dial(t, m)
+	_, err := call[pb.MemberAddResponse](t, conn, "Cluster/MemberAdd", &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:1"}})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return !m.service.HasLeader() }, time.Minute, time.Millisecond)
+	_, err = call[pb.MemberAddResponse](t, conn, "Cluster/MemberAdd", &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:2"}})
+	require.ErrorContains(t, err, "not enough started members")
+}

@@ -43,6 +43,13 @@ func (s *Service) memberAdd(c *rpc.Call) {
 		fail(c, err)
 		return
 	}
+	// Without a leader the barrier would time out, and hide the reason.
+	if !s.HasLeader() && !s.c.Machine.View().Auth.Enabled && !r.IsLearner {
+		if err := s.mayAddVoter(); err != nil {
+			fail(c, err)
+			return
+		}
+	}
 	s.afterBarrier(c, func() { s.addMember(c, urls, r.IsLearner) })
 }
 

@@ -42,10 +42,8 @@ func (k localKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcd
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
-	if !k.s.c.Replica.CanReadLocally() {
-		if err := k.s.proposer.Barrier(ctx); err != nil {
-			return nil, err
-		}
+	if err := k.s.catchUp(ctx); err != nil {
+		return nil, err
 	}
 	res := &etcdserverpb.RangeResponse{}
 	err := k.s.inView(func(view *machine.View) error {
