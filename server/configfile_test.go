@@ -126,3 +126,16 @@ func TestConfigFile_ACommonNameInAListMayHaveAComma(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"Example, Inc.", "other"}, c.PeerAllow.CommonNames)
 }
+
+// Upstream's files have no such keys. Without them, a member with a file could not refuse revoked certificates.
+func TestConfigFile_HasRevocationLists(t *testing.T) {
+	c, _, warnings, err := fromFile(t, `
+client-crl-file: clients.crl
+peer-crl-file: peers.crl
+client-transport-security: {trusted-ca-file: ca.crt}
+peer-transport-security: {trusted-ca-file: ca.crt}`)
+	require.NoError(t, err)
+	require.Empty(t, warnings)
+	require.Equal(t, "clients.crl", c.ClientCRLFile)
+	require.Equal(t, "peers.crl", c.PeerCRLFile)
+}
