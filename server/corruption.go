@@ -255,6 +255,9 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 	if own, _, err = m.service.HashKV(ctx, revision); err != nil || len(ask) == 0 {
 		return own, others, err
 	}
+	if own.Disputed {
+		return own, nil, nil
+	}
 	// The other members need about as long for their hashes as this one did.
 	asking, cancel := context.WithTimeout(ctx, hashTimeout+time.Since(began))
 	defer cancel()

@@ -69,6 +69,9 @@ func (p *peers) serveHash(ctx context.Context, revision int64) (peer.Hash, error
 		return peer.Hash{}, err
 	}
 	h, current, err := s.HashKV(ctx, revision)
+	if h.Disputed {
+		return peer.Hash{}, errs.Compacted // the other member then compares nothing
+	}
 	return peer.Hash{Current: current, Hash: h.Hash, CompactRevision: h.Compacted, Revision: h.Revision}, err
 }
 

@@ -136,7 +136,7 @@ func (u *Update) expectHashes(t tree) {
 		if c.hashed && c.hashing == nil {
 			v := u.view(t)
 			v.Compacted = c.before
-			c.hashing = v.newHashing(c.revision)
+			c.hashing = v.newHashing(c.revision, true)
 			u.keyspace.hashes.expect(c.revision, v)
 		}
 	}

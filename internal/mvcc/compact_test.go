@@ -171,7 +171,7 @@ func TestHash_SkipsAGapOfRevisions(t *testing.T) {
 		u.Put([]byte("k"), []byte("v"), 0)
 		u.End()
 	}
-	h, steps := commit(t, s, u).newHashing(u.Revision()), 0
+	h, steps := commit(t, s, u).newHashing(u.Revision(), false), 0
 	for done := false; !done; steps++ {
 		require.Less(t, steps, 30_000)
 		done, err = h.step(hashRecords)

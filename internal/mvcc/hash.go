@@ -19,6 +19,9 @@ type Hash struct {
 	// Revision is the hashed revision. Compacted is the compacted revision at that time, or
 	// -1 for none.
 	Revision, Compacted int64
+	// Disputed means that earlier versions of this program compute another hash from the same records. That applies
+	// to the hash of a compaction that leaves no key.
+	Disputed bool
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -29,7 +32,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // sweep.
 //
 // For the revision of a recent compaction (up to keptHashes of them), it returns the hash from before that
-// compaction. These hashes are kept in memory. Errors: errs.Compacted, errs.FutureRev, errs.TooManyRequests,
+// compaction, unless it is Disputed. These hashes are kept in memory. Errors: errs.Compacted, errs.FutureRev, errs.TooManyRequests,
 // ErrStale, or a failure of the store.
 func (v *View) Hash(revision int64) (Hash, error) {
 	return v.HashWhile(revision, func() error { return nil })
@@ -38,12 +41,13 @@ func (v *View) Hash(revision int64) (Hash, error) {
 // HashWhile is like Hash. It calls wanted before each step, every few milliseconds. If wanted returns an
 // error, HashWhile stops and returns it.
 func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
+	compaction := false
 	if revision > 0 {
 		switch kept, under := v.keyspace.hashes.find(revision); {
 		case kept != nil:
 			return *kept, nil
 		case under != nil:
-			v = under
+			v, compaction = under, true
 		}
 	}
 	rev := revision
@@ -67,7 +71,7 @@ func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 	if v.keyspace.sweeping.Load() > v.Compacted {
 		return Hash{}, ErrStale
 	}
-	h := v.newHashing(rev)
+	h := v.newHashing(rev, compaction)
 	for {
 		if err := wanted(); err != nil {
 			return Hash{}, err
@@ -90,6 +94,8 @@ func (v *View) HashRunning(revision int64) bool {
 type hashing struct {
 	view     *View
 	revision int64
+	// compaction means that the hash belongs to a compaction at revision.
+	compaction, disputed bool
 	// A record at or below the compacted revision is hashed only if it is its key's live version at
 	// liveAt. The first step sets it.
 	liveAt int64
@@ -101,8 +107,8 @@ type hashing struct {
 }
 
 // newHashing prepares to hash the view at revision. It takes no time: Publish calls it.
-func (v *View) newHashing(revision int64) *hashing {
-	return &hashing{view: v, revision: revision, sum: crc32.New(castagnoli)}
+func (v *View) newHashing(revision int64, compaction bool) *hashing {
+	return &hashing{view: v, revision: revision, compaction: compaction, sum: crc32.New(castagnoli)}
 }
 
 // begin is the beginning of the first step.
@@ -110,8 +116,14 @@ func (h *hashing) begin() {
 	h.begun, h.liveAt = true, h.revision
 	h.sum.Write([]byte("key"))
 	h.marker = h.view.keyspace.marker
-	if h.marker == 0 && !h.view.anyLive(h.revision) {
-		// No key exists at revision, so hash the records that were live at the compacted revision.
+	if h.marker != 0 || h.view.anyLive(h.revision) {
+		return
+	}
+	// No key exists at revision. Upstream then hashes the records that were live at the compacted revision, except
+	// in a compaction.
+	if h.compaction {
+		h.disputed = h.view.Compacted > 0
+	} else {
 		h.liveAt = min(h.view.Compacted, h.revision)
 	}
 }
@@ -199,7 +211,7 @@ func (h *hashing) add(r store.Revision, tombstone bool, record []byte) error {
 }
 
 func (h *hashing) result() Hash {
-	return Hash{Hash: h.sum.Sum32(), Revision: h.revision, Compacted: h.view.Compacted}
+	return Hash{Hash: h.sum.Sum32(), Revision: h.revision, Compacted: h.view.Compacted, Disputed: h.disputed}
 }
 
 // keptHashes is the number of compacted revisions with a hash in memory.

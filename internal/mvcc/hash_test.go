@@ -47,3 +47,35 @@ func TestHash_SelectsTheRecordsBelowTheCompaction(t *testing.T) {
 		require.Equal(t, want.Sum32(), got.Hash, "revision %d", revision)
 	}
 }
+
+// The hashes are those of upstream 3.6.17 and 3.7.1.
+func TestHash_OfACompactionThatLeavesNoKey(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	u.Put([]byte("k"), []byte("v"), 0)
+	u.End()
+	require.NoError(t, u.Compact(2))
+	_, _, err = u.DeleteRange([]byte("k"), nil, nil)
+	require.NoError(t, err)
+	u.End()
+	got, err := commit(t, s, u).Hash(3)
+	require.NoError(t, err)
+	require.Equal(t, Hash{Hash: 1405952939, Revision: 3, Compacted: 2}, got)
+
+	require.NoError(t, u.Compact(3))
+	view, want := commit(t, s, u), Hash{Hash: 2962135447, Revision: 3, Compacted: 2, Disputed: true}
+	for more := true; ; {
+		got, err = view.Hash(3)
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+		if !more {
+			return
+		}
+		b := s.NewBatch()
+		more, err = u.Sweep(b, 100)
+		require.NoError(t, err)
+		require.NoError(t, b.Commit())
+	}
+}

@@ -401,6 +401,9 @@ func TestHash_AtCompactedRevisions(t *testing.T) {
 		view := commit(t, s, u)
 		waiting, err := view.Hash(before.Revision)
 		require.NoError(t, err)
+		if require.Equal(t, i == 6, waiting.Disputed); waiting.Disputed {
+			before = waiting // see TestHash_OfACompactionThatLeavesNoKey
+		}
 		require.Equal(t, before, waiting)
 		b := s.NewBatch()
 		sweep(t, u, b)
