@@ -123,13 +123,29 @@ func (p *peers) openSnapshot(m *raftpb.Message, format peer.SnapshotFormat) (mem
 	p.m.logger.Info("sending snapshot", hexID("peer-id", m.GetTo()), zap.Uint64("index", at.GetIndex()), zap.Bool("to-upstream", format == peer.SnapshotUpstream))
 	switch format {
 	case peer.SnapshotUpstream:
-		return p.m.state.OpenDatabase(at)
+		return p.openDatabase(m.GetTo(), at)
 	case peer.SnapshotFormat2:
 		state, err = p.m.state.OpenFormat2(at)
 		return nil, state, err
 	}
 	state, err = p.m.state.Open(at)
 	return nil, state, err
+}
+
+// openDatabase opens a copy of the state for a member of upstream, in the version of that member. A member accepts a
+// database of a later version, but then cannot start again.
+func (p *peers) openDatabase(to uint64, at *raftpb.SnapshotMetadata) (members []byte, state io.ReadCloser, err error) {
+	ctx, cancel := p.m.untilStop()
+	defer cancel()
+	receiver, _ := p.m.state.View().Members.Get(to)
+	target, ok := p.versionOf(ctx, receiver)
+	if !ok {
+		return nil, nil, errors.New("the member does not report its version")
+	}
+	if own, _ := version.Parse(version.Storage); own.Less(target) {
+		target = own
+	}
+	return p.m.state.OpenDatabase(at, target.String())
 }
 
 // snapshotSent reports the outcome of a snapshot to the replica.

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -74,4 +75,31 @@ func (s *State) Inherit(b *store.Batch, before *View) {
 		s.disabled = before.Disabled
 		s.writeMeta(b)
 	}
+}
+
+// SortByRange rewrites the roles of a store for the first released version. That version finds a permission by a binary
+// search over key and range end, and expects one permission for each range.
+func SortByRange(s *store.Store) error {
+	state, err := Load(s)
+	if err != nil {
+		return err
+	}
+	byRange := func(a, b *authpb.Permission) int {
+		return cmp.Or(bytes.Compare(a.Key, b.Key), bytes.Compare(a.RangeEnd, b.RangeEnd))
+	}
+	b, v := s.NewBatch(), state.View()
+	for _, name := range v.Roles() {
+		role, _ := v.Role(name)
+		var sorted []*authpb.Permission
+		for _, p := range slices.SortedFunc(slices.Values(role.Permissions), byRange) {
+			switch last := len(sorted) - 1; {
+			case last < 0 || byRange(sorted[last], p) != 0:
+				sorted = append(sorted, p)
+			case sorted[last].PermType != p.PermType:
+				sorted[last] = &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: p.Key, RangeEnd: p.RangeEnd}
+			}
+		}
+		state.setRole(b, &Role{Name: name, Permissions: sorted})
+	}
+	return b.Commit()
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/authpb"
 	"etcd.alt/internal/store"
@@ -47,4 +48,24 @@ func TestRestore_DuplicatePermissionsChangeTogether(t *testing.T) {
 	require.Equal(t, authpb.Permission_READ, changed.Permissions[1].PermType)
 	revoked, _ := s.View().Role("revoked")
 	require.Len(t, revoked.Permissions, 1)
+}
+
+func TestSortByRange_LeavesOnePermissionForEachRange(t *testing.T) {
+	to := newBook(t)
+	permission := func(kind authpb.Permission_Type, end string) *authpb.Permission {
+		return &authpb.Permission{PermType: kind, Key: []byte("a"), RangeEnd: []byte(end)}
+	}
+	role := &authpb.Role{Name: []byte("r"), KeyPermission: []*authpb.Permission{
+		permission(authpb.Permission_READ, "z"), permission(authpb.Permission_READ, "b"), permission(authpb.Permission_WRITE, "z"),
+	}}
+	require.NoError(t, to.do(func(b *store.Batch) error { return Restore(b, false, 7, nil, []*authpb.Role{role}) }))
+	require.NoError(t, SortByRange(to.store))
+
+	sorted, err := Load(to.store)
+	require.NoError(t, err)
+	require.EqualValues(t, 7, sorted.View().Revision)
+	r, _ := sorted.View().Role("r")
+	require.Len(t, r.Permissions, 2)
+	require.True(t, proto.Equal(permission(authpb.Permission_READ, "b"), r.Permissions[0]))
+	require.True(t, proto.Equal(permission(authpb.Permission_READWRITE, "z"), r.Permissions[1]))
 }

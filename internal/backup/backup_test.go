@@ -14,6 +14,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/lease"
+	"etcd.alt/internal/machine"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/store"
@@ -227,4 +228,16 @@ func TestWriteTo_GivesLeasesTheirFullTTL(t *testing.T) {
 	require.NoError(t, err)
 	got, _ := leases.Get(77)
 	require.Equal(t, lease.Lease{ID: 77, TTL: 60}, got)
+}
+
+func TestWriteTo_HasTheVersionOfACluster36(t *testing.T) {
+	s := restored(t, upstreams(t), Options{})
+	require.Equal(t, "3.7.0", buckets(t, saved(t, s))["meta"]["storageVersion"])
+	members, err := machine.LoadMembers(s)
+	require.NoError(t, err)
+	members.Version = "3.6.0"
+	b := s.NewBatch()
+	require.NoError(t, machine.SaveMembers(b, members))
+	require.NoError(t, b.Commit())
+	require.Equal(t, "3.6.0", buckets(t, saved(t, s))["meta"]["storageVersion"])
 }

@@ -40,19 +40,23 @@ type Snapshot struct {
 	work int    // since the last rest
 }
 
-// New prepares the snapshot of a store, for the version of etcd that this program is compatible with. It
-// scans the store once to compute the layout of the file.
+// New prepares the snapshot of a store, for the version of etcd that this program is compatible with, or for 3.6 if
+// that is the version of the cluster. It scans the store once to compute the layout of the file.
 func New(s *store.Store) (*Snapshot, error) { return NewPaced(s, nil) }
 
 // NewPaced is New for a store of a running member. The callback rest, if set, is called regularly, both by NewPaced and
 // while the file is written. It may sleep to leave processor time to requests.
 func NewPaced(s *store.Store, rest func()) (*Snapshot, error) {
-	return newFor(s, version.Storage, rest)
+	return newFor(s, "", rest)
 }
 
 // NewFor is New for an earlier version, such as "3.6.0". Members of that version refuse a later cluster version, so the
 // cluster version in the file is lowered to target.
 func NewFor(s *store.Store, target string) (*Snapshot, error) { return newFor(s, target, nil) }
+
+// previousVersion is the older version whose members can share a cluster with this program. They refuse a file of a
+// later version.
+const previousVersion = "3.6.0"
 
 func newFor(s *store.Store, target string, rest func()) (*Snapshot, error) {
 	f := &Snapshot{store: s, version: target, rest: rest}
@@ -63,7 +67,12 @@ func newFor(s *store.Store, target string, rest func()) (*Snapshot, error) {
 	if f.members, err = machine.LoadMembers(s); err != nil {
 		return nil, err
 	}
-	wanted, _ := version.Parse(target)
+	if target == "" {
+		if f.version = version.Storage; f.members.Version == previousVersion {
+			f.version = previousVersion
+		}
+	}
+	wanted, _ := version.Parse(f.version)
 	if is, ok := version.Parse(f.members.Version); ok && wanted.Less(is) {
 		f.members.Version = wanted.String()
 	}

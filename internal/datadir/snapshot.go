@@ -75,8 +75,9 @@ func (d *Data) Archive(index uint64) (io.ReadCloser, error) {
 	return newArchive(d.directory.fs, dir)
 }
 
-// ArchiveFormat2 is Archive in the format that members of the first released version read. It writes a second copy.
-func (d *Data) ArchiveFormat2(index uint64) (io.ReadCloser, error) {
+// ArchiveFormat2 is Archive in the format that members of the first released version read. It writes a second copy,
+// which the callback adapt may change.
+func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.ReadCloser, error) {
 	from, err := d.OpenCopy(index)
 	if err != nil {
 		return nil, err
@@ -88,7 +89,7 @@ func (d *Data) ArchiveFormat2(index uint64) (io.ReadCloser, error) {
 		err = d.options.Room(int64(bytes))
 	}
 	if err == nil {
-		err = from.CopyToFormat2(dir)
+		err = from.CopyToFormat2(dir, adapt)
 	}
 	if err = errors.Join(err, from.Close()); err == nil {
 		a.archive, err = newArchive(d.directory.fs, dir)

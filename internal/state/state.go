@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"etcd.alt/internal/auth"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/lease"
 	"etcd.alt/internal/machine"
@@ -140,7 +141,7 @@ func (s *State) Open(m *raftpb.SnapshotMetadata) (io.ReadCloser, error) {
 
 // OpenFormat2 is like Open, for a member of the first released version.
 func (s *State) OpenFormat2(m *raftpb.SnapshotMetadata) (io.ReadCloser, error) {
-	return s.Data.ArchiveFormat2(m.GetIndex())
+	return s.Data.ArchiveFormat2(m.GetIndex(), auth.SortByRange)
 }
 
 // Discard implements replica.State.

@@ -14,15 +14,15 @@ import (
 	"etcd.alt/internal/upstream"
 )
 
-// OpenDatabase does the same as Open for a member that runs upstream's etcd. It returns the
-// state as a database in upstream's format, which the caller closes, and the members in the
+// OpenDatabase does the same as Open for a member that runs upstream's etcd of the version target, such as "3.6.0".
+// It returns the state as a database in upstream's format, which the caller closes, and the members in the
 // format of the snapshot's message.
-func (s *State) OpenDatabase(m *raftpb.SnapshotMetadata) (members []byte, database io.ReadCloser, err error) {
+func (s *State) OpenDatabase(m *raftpb.SnapshotMetadata, target string) (members []byte, database io.ReadCloser, err error) {
 	from, err := s.Data.OpenCopy(m.GetIndex())
 	if err != nil {
 		return nil, nil, err
 	}
-	file, err := backup.New(from)
+	file, err := backup.NewFor(from, target)
 	if err == nil {
 		members, err = upstream.Members(file.Members())
 	}

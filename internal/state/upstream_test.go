@@ -117,7 +117,7 @@ func TestReceiveDatabase_SnapshotOfUpstream(t *testing.T) {
 	// It goes on to another member in the same form.
 	_, err := s.Checkpoint()
 	require.NoError(t, err)
-	members, sent, err := s.OpenDatabase(at)
+	members, sent, err := s.OpenDatabase(at, "3.7.0")
 	require.NoError(t, err)
 	require.Equal(t, values(t, m.GetSnapshot().GetData()), values(t, members))
 	other := joining(t, cluster, 5)
@@ -161,7 +161,7 @@ func TestReceiveDatabase_KeepsWhatIsKnownOfUsers(t *testing.T) {
 		before = follower.View().Auth
 		at, err := leader.Checkpoint()
 		require.NoError(t, err)
-		_, sent, err := leader.OpenDatabase(at)
+		_, sent, err := leader.OpenDatabase(at, "3.7.0")
 		require.NoError(t, err)
 		require.NoError(t, follower.ReceiveDatabase(at, sent))
 		require.NoError(t, sent.Close())

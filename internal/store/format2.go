@@ -9,8 +9,8 @@ import (
 const copyBatch = 4 << 20
 
 // CopyToFormat2 writes the content of the store into a new store of format 2 in dir. Members of the
-// first released version can read that format.
-func (s *Store) CopyToFormat2(dir string) error {
+// first released version can read that format. The callback adapt, if set, may change the complete copy.
+func (s *Store) CopyToFormat2(dir string, adapt func(*Store) error) error {
 	o := s.opts
 	o.Dir, o.InEngine, o.ReadOnly, o.MustExist = dir, true, false, false
 	o.OnFatal, o.OnFlush, o.AroundCommit, o.BeforeRetry = nil, nil, nil, nil
@@ -18,7 +18,10 @@ func (s *Store) CopyToFormat2(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.copyTo(to), to.Close()); err != nil {
+	if err = s.copyTo(to); err == nil && adapt != nil {
+		err = adapt(to)
+	}
+	if err := errors.Join(err, to.Close()); err != nil {
 		return fmt.Errorf("store: copy %s to format 2: %w", s.opts.Dir, err)
 	}
 	return nil

@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/client"
 	"etcd.alt/test/member"
 )
 
@@ -34,8 +37,10 @@ func TestUpgrade_MemberByMember(t *testing.T) {
 
 	step("an old member is away, and a new leader sends it a snapshot")
 	f.lead(first)
+	f.grantTwice(first)
 	f.catchUp(second, older, first)
 	f.agree()
+	f.revokeAt(second)
 
 	step("a compaction with members of both versions")
 	f.persist("compact", func(ctx context.Context) error {
@@ -78,6 +83,26 @@ func (f *fleet) catchUp(i int, binary string, from int) {
 		}
 	}
 	f.t.Fatal("the member has got no snapshot")
+}
+
+// grantTwice gives a role two permissions with the same first key. The released version keeps them in the other order.
+func (f *fleet) grantTwice(i int) {
+	f.t.Helper()
+	_, err := f.clients[i].RoleAdd(f.t.Context(), "twice")
+	require.NoError(f.t, err)
+	for _, end := range []string{"b", ""} {
+		_, err := f.clients[i].RoleGrantPermission(f.t.Context(), "twice", "a", end, client.PermRead)
+		require.NoError(f.t, err)
+	}
+}
+
+// revokeAt checks that member i finds both permissions of grantTwice.
+func (f *fleet) revokeAt(i int) {
+	f.t.Helper()
+	for _, end := range []string{"b", ""} {
+		_, err := f.clients[i].RoleRevokePermission(f.t.Context(), "twice", "a", end)
+		require.NoError(f.t, err)
+	}
 }
 
 // cutLog writes until the leader at i deletes entries that a stopped member needs. It keeps 64 MiB of them as long as it takes
