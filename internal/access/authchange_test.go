@@ -145,6 +145,24 @@ func TestWatchAuth_RecreatedUserIsAnother(t *testing.T) {
 	require.Equal(t, []string{"a"}, alive(hub))
 }
 
+// Another member has imported the users of upstream at a later auth revision, and sends its state.
+func TestWatchAuth_SurvivesASnapshotWithImportedUsers(t *testing.T) {
+	r := newRig(t)
+	r.begin()
+	r.grant("r", "a", "")
+	r.enable()
+	hub := r.hub.Open(silent{}, 0)
+	r.create(r.g.NewWatchAuth(Credential{name: "alice"}, hub), "a", nil)
+
+	other, v := newRig(t), r.state.View()
+	users, roles := v.Stored()
+	other.do(func(b *store.Batch) error { return auth.Restore(b, true, v.Revision, users, roles) })
+	imported, err := auth.Load(other.st)
+	require.NoError(t, err)
+	r.users.OnAuthChange(imported.View())
+	require.Equal(t, []string{"a"}, alive(hub))
+}
+
 // The permissions of a user with many roles are computed once as long as they are the same. A
 // change of one role does not cause a check of the watches of others.
 func TestWatchAuth_ChecksOnlyAffectedStreams(t *testing.T) {

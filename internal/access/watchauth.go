@@ -17,10 +17,11 @@ type WatchAuth struct {
 	revoked chan error
 
 	mu sync.Mutex
-	// user is the caller's user, or "" until a check needs it. The field made is the auth revision at which that
-	// user was created.
+	// user is the caller's user, or "" until a check needs it. The field seen is the last auth revision at which
+	// that user was known to exist. A user with that name and a later auth.User.Made is another one. The value of Made
+	// alone does not identify a user, because members that have imported it at different times have different values.
 	user string
-	made uint64
+	seen uint64
 	// permissions are the user's permissions at the last check.
 	permissions *auth.Rights
 }
@@ -77,7 +78,7 @@ func (st *WatchAuth) subjectLocked(users *auth.View) (auth.Subject, error) {
 		return auth.Subject{}, err
 	}
 	if u, ok := users.User(by.User); ok {
-		st.user, st.made, st.permissions = u.Name, u.Made, users.Rights(u.Name)
+		st.user, st.seen, st.permissions = u.Name, users.Revision, users.Rights(u.Name)
 	} else {
 		st.permissions = nil // auth is disabled or the user is unknown; forces a full recheck
 	}
@@ -98,7 +99,8 @@ func (st *WatchAuth) recheckLocked(users *auth.View) {
 		return
 	}
 	by, err := auth.Subject{User: st.user, Revision: users.Revision}, error(nil)
-	if u, ok := users.User(st.user); ok && u.Made == st.made {
+	if u, ok := users.User(st.user); ok && u.Made <= st.seen {
+		st.seen = users.Revision
 		now := users.Rights(st.user)
 		if st.permissions != nil && st.permissions.Equal(now) {
 			return
