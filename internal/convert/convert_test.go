@@ -214,6 +214,24 @@ func TestToUpstream_LogBehindTheStore(t *testing.T) {
 	require.EqualValues(t, 2, log.Snapshot)
 }
 
+func TestToUpstream_RefusesACheckpointInTheTail(t *testing.T) {
+	fs := disk.New()
+	d, err := datadir.Open(datadir.Options{
+		FS: fs, Path: "data", WAL: wal.Options{SegmentBytes: 1 << 20}, Store: store.Options{DisableAutomaticCompactions: true},
+		Begin: datadir.NewCluster(1, []member.Member{{ID: 1, Name: "one", PeerURLs: []string{"http://127.0.0.1:1"}}}),
+	})
+	require.NoError(t, err)
+	data, err := (&etcdserverpb.InternalRaftRequest{LeaseCheckpoint: &etcdserverpb.LeaseCheckpointRequest{
+		Checkpoints: []*etcdserverpb.LeaseCheckpoint{{ID: 7, Remaining_TTL: 3}},
+	}}).MarshalVT()
+	require.NoError(t, err)
+	last := &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: proto.Uint64(2), Index: proto.Uint64(2), Data: data}
+	require.NoError(t, d.Log.Append(wal.Batch{Entries: []*raftpb.Entry{last}, HardState: &raftpb.HardState{Term: proto.Uint64(2), Commit: proto.Uint64(1)}}))
+	require.NoError(t, errors.Join(d.Log.Sync(), d.Log.Close(), d.Close()))
+
+	require.ErrorContains(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.7.0"), "would end leases early")
+}
+
 // The old data cannot be moved, because its folder is a mount point for example. Upstream's member goes on with it. The next
 // conversion must not take the new data that the first one has made.
 func TestFromUpstream_NeverTakesAnEarlierState(t *testing.T) {

@@ -99,3 +99,11 @@ func hasChange(v *member.View, c *raftpb.ConfChange) bool {
 }
 
 func samePeer(a, b member.Member) bool { return a.ID == b.ID && slices.Equal(a.PeerURLs, b.PeerURLs) }
+
+// shortensLease reports whether an entry has a checkpoint of a lease below its full TTL. Upstream would renew the lease
+// only to that TTL from then on.
+func shortensLease(e *raftpb.Entry) bool {
+	var r etcdserverpb.InternalRaftRequest
+	return e.GetType() == raftpb.EntryNormal && r.UnmarshalVTUnsafe(e.GetData()) == nil &&
+		slices.ContainsFunc(r.GetLeaseCheckpoint().GetCheckpoints(), func(c *etcdserverpb.LeaseCheckpoint) bool { return c.Remaining_TTL > 0 })
+}

@@ -6,6 +6,7 @@ import (
 	"io"
 	iofs "io/fs"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -116,6 +117,9 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	entries := r.Entries[d.Applied.Index-r.Prev.Index:]
 	if len(entries) > 0 && target != version.Storage {
 		return fmt.Errorf("the member was killed, and the end of its log may need version %s: start it once more, and stop it with SIGTERM", version.Storage)
+	}
+	if slices.ContainsFunc(entries, shortensLease) {
+		return errors.New("the member was killed, and upstream would end leases early after the end of its log: start it once more, and stop it with SIGTERM")
 	}
 	// After a power cut, the log's commit index may be below the applied index. Upstream ignores a snapshot above the commit
 	// index.
