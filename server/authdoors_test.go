@@ -147,6 +147,18 @@ func TestToken_OfADeletedUserStaysInvalid(t *testing.T) {
 	require.EqualError(t, err, invalidToken, "the new alice is another user")
 }
 
+func TestChangePassword_ToAnEmptyOneAllowsNoLogin(t *testing.T) {
+	m := start(t, authConfig(t))
+	defer m.Close()
+	anon := somebody{t, dial(t, m), ""}
+	must[pb.AuthUserAddResponse](anon, "Auth/UserAdd", &pb.AuthUserAddRequest{Name: "alice", Password: "pw"})
+	must[pb.AuthUserChangePasswordResponse](anon.enable(), "Auth/UserChangePassword", &pb.AuthUserChangePasswordRequest{Name: "alice"})
+	for _, password := range []string{"", "pw"} {
+		_, err := ask[pb.AuthenticateResponse](anon, "Auth/Authenticate", &pb.AuthenticateRequest{Name: "alice", Password: password})
+		require.ErrorContains(t, err, "authentication failed")
+	}
+}
+
 // A permission with an unknown type allows nothing. Members of upstream decide the same.
 func TestPermission_OfAnUnknownTypeAllowsNothing(t *testing.T) {
 	m := start(t, authConfig(t))

@@ -128,7 +128,7 @@ func TestAlarm_CorruptForbidsWrites(t *testing.T) {
 	}
 	raise := &etcdserverpb.AlarmRequest{Action: etcdserverpb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: etcdserverpb.AlarmType_CORRUPT}
 	require.Len(t, alarms(t, conn, raise), 1)
-	require.Empty(t, alarms(t, conn, raise), "raised already")
+	require.Len(t, alarms(t, conn, raise), 1, "as with upstream, the answer has an alarm that was raised before")
 	const corrupt = "etcdserver: corrupt cluster"
 	err := put(t, conn, "k", 1)
 	require.ErrorContains(t, err, corrupt)

@@ -53,7 +53,7 @@ func (m *Member) decideVersion(ctx context.Context) {
 		lowest = oldest // until all members can be asked
 	case known && members.Downgrade != "":
 		target, _ := version.Parse(members.Downgrade)
-		if !target.Less(decided) || lowest.Minor > target.Minor+1 { // a member cannot join a cluster that is two versions older
+		if !target.Less(decided) {
 			return
 		}
 		lowest = target

@@ -39,7 +39,9 @@ func (m *Machine) alarm(r *etcdserverpb.AlarmRequest, res *Result) {
 		res.Alarms = Alarms(m.members, r.Alarm)
 		return
 	case etcdserverpb.AlarmRequest_ACTIVATE:
-		m.members = m.members.Raise(a)
+		if m.members = m.members.Raise(a); slices.Contains(m.members.Alarms, a) {
+			res.Alarms = []member.Alarm{a} // also if it was raised before
+		}
 	case etcdserverpb.AlarmRequest_DEACTIVATE:
 		m.members = m.members.Disarm(a)
 	}

@@ -213,8 +213,11 @@ func (s *Service) userChangePassword(ctx context.Context, stream *rpc.Stream) er
 	}
 	// The password is hashed even if the user has none in this member's state, which may be
 	// stale. A user that has no password when the entry is applied stays without one.
-	if err := s.hashPassword(ctx, stream, r.Name, &r.Password, &r.HashedPassword); err != nil {
-		return toStatus(err)
+	// As with upstream, an empty password leaves no hash, so that no login succeeds.
+	if r.Password != "" || r.HashedPassword != "" {
+		if err := s.hashPassword(ctx, stream, r.Name, &r.Password, &r.HashedPassword); err != nil {
+			return toStatus(err)
+		}
 	}
 	r.Password = ""
 	h, err := s.administerNow(ctx, stream, &etcdserverpb.InternalRaftRequest{AuthUserChangePassword: r})

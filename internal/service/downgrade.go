@@ -50,7 +50,7 @@ func (s *Service) Downgrading(ctx context.Context) (bool, error) {
 }
 
 // downgradeTarget returns the full form of the target version, such as "3.6.0". The target must
-// be one minor version below the cluster's.
+// be one minor version below the cluster's, and at most that far below this member's.
 func (s *Service) downgradeTarget(ctx context.Context, asked string) (string, error) {
 	target, ok := version.Parse(asked)
 	if !ok {
@@ -61,6 +61,7 @@ func (s *Service) downgradeTarget(ctx context.Context, asked string) (string, er
 	}
 	members := s.c.Machine.View().Members
 	own, ok := version.Parse(members.Version)
+	server, _ := version.Parse(version.Server)
 	switch {
 	case !ok:
 		return "", errs.ClusterVersionUnavailable
@@ -68,6 +69,8 @@ func (s *Service) downgradeTarget(ctx context.Context, asked string) (string, er
 		return "", errs.InvalidDowngradeTargetVersion
 	case members.Downgrade != "":
 		return "", errs.DowngradeInProcess
+	case target.Minor+1 < server.Minor:
+		return "", errs.InvalidDowngradeTargetVersion
 	}
 	return target.String(), nil
 }

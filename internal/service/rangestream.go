@@ -52,7 +52,10 @@ func checkRangeStream(r *etcdserverpb.RangeRequest) error {
 	switch {
 	case len(r.Key) == 0:
 		return errs.EmptyKey
-	case r.SortOrder != etcdserverpb.RangeRequest_NONE: // a sort target alone is accepted, and sorts ascending
+	case r.SortOrder < etcdserverpb.RangeRequest_NONE || r.SortOrder > etcdserverpb.RangeRequest_DESCEND:
+		return errs.InvalidSortOption
+	case r.SortOrder == etcdserverpb.RangeRequest_DESCEND,
+		r.SortOrder == etcdserverpb.RangeRequest_ASCEND && r.SortTarget != etcdserverpb.RangeRequest_KEY: // a sort target alone is accepted, and sorts ascending
 		return errs.StreamSortOrder
 	case r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0:
 		return errs.StreamRevisionFilter
