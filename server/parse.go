@@ -56,10 +56,7 @@ func Parse(args, environ []string, out io.Writer) (c *Config, warnings []string,
 	}
 	c = in.config
 	in.problems = append(in.problems, c.settleToken()...)
-	if c.MaxRequestBytes > maxRequestBytes { // upstream has no limit, and some deployments set a value that they never reach
-		in.warnings = append(in.warnings, fmt.Sprintf("%s counts as %d bytes, the most that a raft entry may have", cite(c, settings(c), "max-request-bytes"), maxRequestBytes))
-		c.MaxRequestBytes = maxRequestBytes
-	}
+	in.warnings = append(in.warnings, c.relax()...)
 	if len(in.problems) > 0 {
 		err = append(in.problems, c.problems(in.problems)...)
 	}
