@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 )
@@ -80,6 +81,26 @@ func (t *tool) environment(name string) string {
 	return value
 }
 
+// inherited returns the flags that variables may set: the persistent flags of a command and of its parents.
+func inherited(cmd *cobra.Command) *pflag.FlagSet {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	for ; cmd != nil; cmd = cmd.Parent() {
+		flags.AddFlagSet(cmd.PersistentFlags())
+	}
+	return flags
+}
+
+// refuseEmptyFiles returns an error if a TLS flag is given as "", as from a shell variable that is not set. The command
+// would otherwise connect without TLS.
+func refuseEmptyFiles(flags *pflag.FlagSet) error {
+	for _, name := range []string{"cert", "key", "cacert"} {
+		if f := flags.Lookup(name); f.Changed && f.Value.String() == "" {
+			return badArguments("empty string is passed to --%s option", name)
+		}
+	}
+	return nil
+}
+
 // readEnvironment sets the global flags from environment variables. Setting both a flag and its variable is an error.
 func (t *tool) readEnvironment(flags *pflag.FlagSet) error {
 	values := map[string]string{}
@@ -90,6 +111,9 @@ func (t *tool) readEnvironment(flags *pflag.FlagSet) error {
 	}
 	for _, name := range alien {
 		delete(values, name)
+	}
+	if flags.Lookup("user").Value.String() == "" && values[variable("user")] == "" {
+		delete(values, variable("password")) // some environments export it whether or not the cluster has users
 	}
 	var failed error
 	flags.VisitAll(func(f *pflag.Flag) {

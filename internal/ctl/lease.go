@@ -8,6 +8,8 @@ import (
 	"strconv"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
@@ -195,8 +197,8 @@ func (t *tool) keepAlive(ctx context.Context, id client.LeaseID) error {
 		short, cancel := context.WithTimeout(ctx, t.global.commandTimeout)
 		_, err = c.KeepAliveOnce(short, id)
 		cancel()
-		if errors.Is(err, errs.LeaseNotFound) {
-			break
+		if errors.Is(err, errs.LeaseNotFound) || ctx.Err() == nil && (errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.Unavailable) {
+			break // a lease without an answer for its TTL counts as expired
 		}
 		if err != nil {
 			return endedBy(ctx, leaseRefused(err))

@@ -37,7 +37,7 @@ its status. If the lock is lost, the command gets SIGTERM.`,
 			return badArguments("lock takes a lock name argument and an optional command to execute")
 		}
 		if *ttl <= 0 {
-			return badArguments("--ttl must be 1 at least")
+			*ttl = 60 // as with upstream
 		}
 		// runLocked forwards these signals to the command. Until the command starts, a signal only cancels the context.
 		signals := make(chan os.Signal, 8)

@@ -70,7 +70,10 @@ func (t *tool) root() *cobra.Command {
 		// completionCommand replaces cobra's default, so that an unknown shell is an error.
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := t.readEnvironment(cmd.Root().PersistentFlags()); err != nil {
+			if err := t.readEnvironment(inherited(cmd)); err != nil {
+				return err
+			}
+			if err := refuseEmptyFiles(cmd.Root().PersistentFlags()); err != nil {
 				return err
 			}
 			if t.global.debug {
@@ -201,5 +204,5 @@ func (t *tool) brief(err error) string {
 			return ended.Error()
 		}
 	}
-	return err.Error()
+	return strings.Replace(err.Error(), "client: log in: ", "", 1) // scripts expect the bare text of the member
 }

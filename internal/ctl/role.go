@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -165,7 +166,7 @@ func (p *permissionFlags) span(args []string) (key, end string, err error) {
 	case p.fromKey:
 		return key, openEnd, nil
 	}
-	return key, "", nil
+	return cmp.Or(key, openEnd), "", nil
 }
 
 var permissionTypes = map[string]client.PermissionType{"read": client.PermRead, "write": client.PermWrite, "readwrite": client.PermReadWrite}
@@ -224,7 +225,7 @@ func (t *tool) roleRevokeCommand() *cobra.Command {
 			if end == "" {
 				of = "key"
 			}
-			return t.show(t.done(r, fmt.Sprintf("Permission of %s %s is revoked from role %s", of, rangeText(key, end), args[0])))
+			return t.show(t.done(r, fmt.Sprintf("Permission of %s %s is revoked from role %s", of, rangeText(args[1], end), args[0])))
 		})
 	}
 	return cmd

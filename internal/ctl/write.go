@@ -23,7 +23,7 @@ func (t *tool) bytesText(b []byte) string {
 // idText formats an ID for --write-out=fields.
 func (t *tool) idText(id uint64) string {
 	if t.global.hex {
-		return fmt.Sprintf("%x", id)
+		return fmt.Sprintf("%016x", id)
 	}
 	return fmt.Sprint(id)
 }
