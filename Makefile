@@ -106,8 +106,8 @@ official: ## the same, asked by the official client
 	$(GO) build -C test/conformance -o ../../bin/outside ./outside
 	FAULT_CLIENT=$(CURDIR)/bin/outside $(MAKE) fault MINUTES=$(MINUTES) FAULT_TESTS=Faults
 
-mixed: ## clusters with members of the upstream etcd 3.7 that ETCD_PEER names
-	$(GO) test ./test/mixed -count=1 -v -timeout 1h
+mixed: ## clusters with members of the upstream etcd 3.6 or 3.7 that ETCD_PEER names
+	$(GO) test ./test/mixed -parallel 3 -count=1 -v -timeout 1h
 
 .PHONY: monitoring-check
 monitoring-check: etcd ## a Prometheus beside three members: the dashboard's queries have data, and faults raise the alerts

@@ -81,6 +81,12 @@ func Of(t testing.TB, binary string) *Member {
 // value wins.
 func (m *Member) Args(args ...string) { m.args = append(m.args, args...) }
 
+// Use sets the binary for every later Start or Launch.
+func (m *Member) Use(binary string) { m.binary = binary }
+
+// DataDir returns the data directory.
+func (m *Member) DataDir() string { return m.dir }
+
 // Address returns the address for clients without TLS, as host:port.
 func (m *Member) Address() string { return m.address }
 
@@ -167,10 +173,16 @@ func (m *Member) Kill() {
 // Stop stops the process with SIGTERM. The test fails unless the exit status is 0.
 func (m *Member) Stop() {
 	m.t.Helper()
+	m.Terminate()
+	require.NoError(m.t, m.err, "the member's log:\n%s", m.Log())
+}
+
+// Terminate stops the process with SIGTERM, whatever its exit status is. Upstream's etcd ends itself with that signal.
+func (m *Member) Terminate() {
+	m.t.Helper()
 	require.NoError(m.t, m.cmd.Process.Signal(syscall.SIGTERM))
 	<-m.exited
 	m.cmd = nil // the process has ended, so the cleanup must not kill it
-	require.NoError(m.t, m.err, "the member's log:\n%s", m.Log())
 }
 
 // Log returns the output of all runs of the process so far.

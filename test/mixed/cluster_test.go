@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os/exec"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -32,6 +34,7 @@ const (
 type cluster struct {
 	t        *testing.T
 	binaries [2]string
+	version  string // of upstream's binary, such as "3.6"
 	kinds    []kind
 	members  []*member.Member
 	peerURLs []string
@@ -53,9 +56,15 @@ type cluster struct {
 // patience limits every wait.
 const patience = time.Minute
 
+// compactionCheck is the interval at which a leader compares the hashes of compactions.
+const compactionCheck = 500 * time.Millisecond
+
 func start(t *testing.T, theirs string, layout []kind) *cluster {
 	t.Helper()
-	c := &cluster{t: t, binaries: [2]string{member.Build(t), theirs}, kinds: layout, rng: rand.New(rand.NewPCG(1, 2)), away: -1}
+	c := &cluster{t: t, binaries: [2]string{member.Build(t), theirs}, kinds: make([]kind, len(layout)), rng: rand.New(rand.NewPCG(1, 2)), away: -1}
+	about, err := exec.Command(theirs, "--version").Output()
+	require.NoError(t, err)
+	c.version = regexp.MustCompile(`3\.\d+`).FindString(string(about))
 	n := len(layout)
 	c.members, c.peerURLs, c.ids = make([]*member.Member, n), make([]string, n), make([]uint64, n)
 	c.clients, c.some = make([]*client.Client, n), make([]*client.Client, n)
@@ -69,10 +78,17 @@ func start(t *testing.T, theirs string, layout []kind) *cluster {
 		c.peerURLs[i] = "http://" + member.FreeAddress(t)
 		initial = append(initial, fmt.Sprintf("m%d=%s", i, c.peerURLs[i]))
 	}
+	// The first members of a cluster must run the same program.
 	for i := range layout {
+		c.kinds[i] = upstream
 		c.enlist(i, "new", initial)
 	}
 	c.awaitAll()
+	for i, k := range layout {
+		if k == ours {
+			c.swap(i, ours)
+		}
+	}
 	return c
 }
 
@@ -82,7 +98,8 @@ func (c *cluster) enlist(i int, state string, initial []string) {
 	m := member.Of(c.t, c.binaries[c.kinds[i]])
 	m.Args("--name", fmt.Sprintf("m%d", i), "--listen-peer-urls", c.peerURLs[i], "--initial-advertise-peer-urls", c.peerURLs[i],
 		"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", state, "--initial-cluster-token", c.t.Name(),
-		"--bcrypt-cost", "4")
+		"--bcrypt-cost", "4", "--snapshot-count", "50", "--snapshot-catchup-entries", "50",
+		"--feature-gates", "CompactHashCheck=true", "--compact-hash-check-time", compactionCheck.String())
 	m.Launch()
 	c.members[i] = m
 	c.disconnect(i) // until it serves
@@ -235,6 +252,9 @@ func (c *cluster) agree() {
 	c.compare(c.newest())
 	c.sameLeases()
 	c.sameUsers()
+	alarms, err := c.anyone().AlarmList(c.t.Context())
+	require.NoError(c.t, err)
+	require.Empty(c.t, alarms.Alarms)
 }
 
 // same waits until all members give the same answer, each after a linearizable read, and returns

@@ -10,20 +10,29 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMixed(t *testing.T) {
+// peer returns the binary of upstream's etcd, or skips the test.
+func peer(t *testing.T) string {
+	t.Helper()
 	theirs := os.Getenv("ETCD_PEER")
 	if theirs == "" {
-		t.Skip("ETCD_PEER does not name the binary of an etcd 3.7: no mixed cluster was run")
+		t.Skip("ETCD_PEER does not name the binary of an etcd 3.6 or 3.7: no mixed cluster was run")
 	}
+	t.Parallel() // the tests mostly wait
+	return theirs
+}
+
+func TestMixed(t *testing.T) {
+	theirs := peer(t)
 	for _, layout := range [][]kind{{ours, ours, upstream}, {ours, upstream, upstream}} {
 		t.Run(fmt.Sprintf("%d of upstream's", count(layout, upstream)), func(t *testing.T) {
+			t.Parallel()
 			c := start(t, theirs, layout)
 			c.setUsers()
 			first, last := 0, len(layout)-1
-			// The log still has its beginning, so that no snapshot is needed: the two programs
-			// cannot exchange any.
 			c.replace(first)
-			c.replace(last)
+			if c.version != "3.6" || count(layout, upstream) > 1 { // without a member of 3.6, the cluster version rises for good
+				c.replace(last)
+			}
 			for _, leader := range []int{first, last} {
 				c.lead(leader)
 				c.work(1000)
@@ -82,7 +91,7 @@ func (c *cluster) stumble(i int) {
 func (c *cluster) rolling() {
 	c.t.Helper()
 	for i := range c.members {
-		c.members[i].Stop()
+		c.members[i].Terminate()
 		c.members[i].Launch()
 		c.awaitAll()
 	}

@@ -157,7 +157,9 @@ type change struct {
 // drawChange makes a random change of users or roles.
 func drawChange(ctx context.Context, at *client.Client, rng *rand.Rand) (done change, err error) {
 	user, role := fmt.Sprintf("user%d", rng.IntN(names)), fmt.Sprintf("role%d", rng.IntN(names))
-	from, end := fmt.Sprintf("k%03d", rng.IntN(2)*50), fmt.Sprintf("k%03d", 100+rng.IntN(2)*50)
+	// Each first key has one range. With two, upstream may keep an old type beside the new one; see docs/upstream.md.
+	first := rng.IntN(4) * 25
+	from, end := fmt.Sprintf("k%03d", first), fmt.Sprintf("k%03d", first+75)
 	switch n := rng.IntN(16); {
 	case n < 2:
 		done.what = "add a user"

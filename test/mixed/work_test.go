@@ -85,11 +85,11 @@ func (c *cluster) request(ctx context.Context, at int, rng *rand.Rand) {
 		_, _ = drawChange(ctx, c.clients[at], rng) // the user or role may not exist, or the change may be made already
 		return
 	}
-	by := c.clients[at]
+	by, d := c.clients[at], drawer{Rand: rng, leases: c.granted()}
 	if rng.IntN(5) == 0 {
-		by = c.some[at]
+		// Members of upstream 3.6 diverge from each other if a user may not read a range of a transaction.
+		by, d.noReads = c.some[at], c.version == "3.6"
 	}
-	d := drawer{rng, c.granted()}
 	if res, err := by.Do(ctx, d.draw(0)); err == nil {
 		c.told(revision(res))
 	}
@@ -110,7 +110,8 @@ func revision(res client.OpResponse) int64 {
 // drawer makes random operations.
 type drawer struct {
 	*rand.Rand
-	leases []client.LeaseID // to put keys on
+	leases  []client.LeaseID // to put keys on
+	noReads bool             // transactions have no ranges
 }
 
 func (d drawer) key() string { return fmt.Sprintf("k%03d", d.IntN(keys)) }
@@ -165,7 +166,7 @@ func (d drawer) branch(depth int) []client.Op {
 			out = append(out, d.put(k))
 		case n < 4:
 			out = append(out, client.OpDelete(k))
-		case n < 6:
+		case n < 6 && !d.noReads:
 			out = append(out, client.OpGet(k, client.WithRange(d.key())))
 		case depth < 2:
 			// The outer transaction may change the same key. All members must refuse it then.

@@ -75,7 +75,12 @@ func Peer(flags ...string) (Kind, error) {
 	if err != nil {
 		return Kind{}, err
 	}
-	return Kind{Name: "3.4", Binary: binary, args: func(m *Member) []string {
+	return Upstream("3.4", binary, flags...), nil
+}
+
+// Upstream returns the kind for a binary of upstream's etcd, with additional flags.
+func Upstream(name, binary string, flags ...string) Kind {
+	return Kind{Name: name, Binary: binary, args: func(m *Member) []string {
 		peer := "http://" + m.peerAddress
 		return append([]string{
 			"--name", "peer",
@@ -89,5 +94,5 @@ func Peer(flags ...string) (Kind, error) {
 			"--log-outputs", "stderr",
 			"--log-level", "error",
 		}, flags...)
-	}}, nil
+	}}
 }

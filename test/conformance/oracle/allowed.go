@@ -43,6 +43,9 @@ const (
 	textNoKey       = "etcdserver: key not found"
 )
 
+// always stands for the version in a row that applies to all versions.
+const always = "unspecified in every version"
+
 // allowed returns the table of differences.
 func allowed() []difference {
 	return []difference{
@@ -53,7 +56,7 @@ func allowed() []difference {
 			due:    func(c *circumstances, theirs Answer) bool { return !theirs.failed() && strangeOrder(c.request) },
 		},
 		{
-			name: "which failure a transaction names", since: "to be confirmed on 3.7", where: "not there yet: 3.4 looks at all puts before it looks at any range; we take them in order",
+			name: "which failure a transaction names", since: "3.7 at the latest", where: "not there yet: 3.4 looks at all puts before it looks at any range; we take them in order",
 			occurs: func(capabilities) bool { return true },
 			settle: settleFirstFailure,
 		},
@@ -63,7 +66,7 @@ func allowed() []difference {
 			settle: settleKeysOnly,
 		},
 		{
-			name: "order of keys that sort the same", since: "unspecified in every version", where: "not a change: the sort is unstable from 13 keys on",
+			name: "order of keys that sort the same", since: always, where: "not a change: the sort is unstable from 13 keys on",
 			occurs: func(capabilities) bool { return true },
 			settle: settleTies,
 		},
@@ -82,6 +85,11 @@ func allowed() []difference {
 			settle: settleHashAtCompaction,
 		},
 	}
+}
+
+// unspecified returns the differences that are allowed beside etcd 3.7.
+func unspecified() []difference {
+	return slices.DeleteFunc(allowed(), func(d difference) bool { return d.since != always })
 }
 
 // settleTies handles ranges that are sorted by a target other than the key: it orders tied records by

@@ -1,6 +1,6 @@
 // Package oracle sends the same random operations, one at a time, to a member of this program
 // and to Debian's etcd 3.4, and compares the complete answers: messages, headers, codes and
-// texts of errors.
+// texts of errors. With ETCD_PEER, an etcd 3.7 takes the place of 3.4, and only unspecified differences are allowed.
 //
 // A Generator makes operations from a seed and from the revisions in the answers. The cluster ID, the
 // member ID and the term of each side are masked. They must be constant, except that the term may rise

@@ -17,7 +17,7 @@ import (
 
 // TestOracle runs OPS operations (20,000 by default) from SEED (random by default), with a kill
 // -9 of the tested member every RESTARTS operations (never by default). SHRINK=0 disables the
-// search for a short history.
+// search for a short history. If ETCD_PEER names the binary of an etcd 3.7, that is the peer.
 func TestOracle(t *testing.T) {
 	theirs, err := member.Peer()
 	require.NoError(t, err, "the peer is Debian's package etcd-server")
@@ -26,6 +26,9 @@ func TestOracle(t *testing.T) {
 	c := Config{
 		Ours: member.Ours(binary, "--unsafe-no-fsync"), Theirs: theirs, Rows: allowed(),
 		Operations: int(setting(t, "OPS", longRun)), Seed: setting(t, "SEED", rand.Uint64()), Restarts: int(setting(t, "RESTARTS", 0)),
+	}
+	if newest := os.Getenv("ETCD_PEER"); newest != "" {
+		c.Theirs, c.Rows = member.Upstream("3.7", newest), unspecified()
 	}
 	t.Logf("OPS=%d SEED=%d RESTARTS=%d", c.Operations, c.Seed, c.Restarts)
 	report, err := Walk(c)

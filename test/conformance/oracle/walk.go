@@ -51,7 +51,7 @@ func (m *Mismatch) Error() string {
 	if m.Err != nil {
 		return fmt.Sprintf("operation %d\n  %v\n  %v", m.Index, op, m.Err)
 	}
-	return fmt.Sprintf("operation %d\n  %v\n  ours %v\n  3.4  %v", m.Index, op, m.Ours, m.Theirs)
+	return fmt.Sprintf("operation %d\n  %v\n  ours %v\n  peer %v", m.Index, op, m.Ours, m.Theirs)
 }
 
 // pair has both sides with the same history.
