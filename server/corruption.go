@@ -242,7 +242,7 @@ func (a applied) Done(_ any, err error) { a <- err }
 func hex(id uint64) string { return fmt.Sprintf("%x", id) }
 
 // compareHashes hashes the keys of all members at a revision, 0 for the newest. Hashes are
-// comparable if both members have compacted at the same revision.
+// comparable if both members have compacted at the same revision. A disputed hash is compared with no other.
 func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Hash, others []otherHash, err error) {
 	var ask []member.Member
 	for _, one := range m.state.View().Members.Members {
@@ -309,9 +309,9 @@ func (m *Member) askHash(ctx context.Context, own mvcc.Hash, one member.Member) 
 		for errors.Is(err, errs.FutureRev) && pause(ctx) {
 			theirs, err = m.peers.client.HashKV(ctx, url, own.Revision)
 		}
-		if err == nil && theirs.CompactRevision != own.Compacted {
+		if err == nil && theirs.CompactRevision != own.Compacted || errors.Is(err, errs.Compacted) && own.Compacted == own.Revision {
 			// At a compacted revision, a member returns the hash from before the compaction, unless
-			// it was restarted since.
+			// it was restarted since. It refuses to return a disputed one.
 			if theirs, err = m.peers.client.HashKV(ctx, url, 0); err == nil && theirs.Current != own.Revision {
 				return 0, false
 			}

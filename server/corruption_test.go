@@ -154,3 +154,23 @@ func TestCorruptionCheck_DoesNotTrustTheLeaderInATie(t *testing.T) {
 	require.False(t, lead.checkHash(t.Context(), 0))
 	require.ElementsMatch(t, []uint64{lead.state.Data.Identity.MemberID, other.state.Data.Identity.MemberID}, corruptMembers(lead))
 }
+
+func TestCorruptionCheck_ComparesAnEmptyStoreButNotItsCompaction(t *testing.T) {
+	t.Parallel()
+	members := startAll(t, steadyClusterOf(t, 3))
+	lead := members[leaderOf(t, members)]
+	require.NoError(t, lead.service.Compact(t.Context(), putKeys(t, lead, "a")))
+	res, err := call[etcdserverpb.DeleteRangeResponse](t, dial(t, lead), "KV/DeleteRange", &etcdserverpb.DeleteRangeRequest{Key: []byte("a")})
+	require.NoError(t, err)
+	revision := res.Header.Revision
+	require.NoError(t, lead.service.Compact(t.Context(), revision))
+	for _, m := range members {
+		require.Eventually(t, func() bool { return m.state.View().Keys.Compacted == revision }, time.Minute, time.Millisecond)
+	}
+
+	_, others, err := lead.compareHashes(t.Context(), revision)
+	require.NoError(t, err)
+	require.Empty(t, others)
+	require.True(t, lead.checkHash(t.Context(), 0), "all members were compared")
+	require.Empty(t, corruptMembers(lead))
+}

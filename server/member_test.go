@@ -461,7 +461,7 @@ func TestRangeStream(t *testing.T) {
 	n, _, _, err = stream(&etcdserverpb.RangeRequest{Key: []byte("k00001"), SortTarget: etcdserverpb.RangeRequest_CREATE})
 	require.NoError(t, err, "a sort target without an order is accepted")
 	require.Equal(t, 1, n)
-	_, _, _, err = stream(&etcdserverpb.RangeRequest{Key: []byte("k"), SortOrder: etcdserverpb.RangeRequest_ASCEND})
+	_, _, _, err = stream(&etcdserverpb.RangeRequest{Key: []byte("k"), SortOrder: etcdserverpb.RangeRequest_ASCEND, SortTarget: etcdserverpb.RangeRequest_MOD})
 	require.Equal(t, codes.Unimplemented, status.Code(err))
 	_, _, _, err = stream(&etcdserverpb.RangeRequest{})
 	require.Equal(t, "etcdserver: key is not provided", status.Convert(err).Message())

@@ -219,7 +219,8 @@ func (p *peers) versionOf(ctx context.Context, one member.Member) (v version.Num
 	err := p.ask(ctx, one.PeerURLs, func(ctx context.Context, url string) error {
 		told, err := p.client.ServerVersion(ctx, url)
 		if err == nil {
-			v, ok = version.Parse(told.Server)
+			release, _, _ := strings.Cut(told.Server, "-") // as in 3.7.0-rc.1
+			v, ok = version.Parse(release)
 		}
 		return err
 	})

@@ -111,6 +111,9 @@ func (f *Snapshot) WriteTo(w io.Writer) (int64, error) {
 // WriteDatabase writes the file without the SHA-256, as members send it to each other.
 func (f *Snapshot) WriteDatabase(w io.Writer) error { return bolt.Write(w, f.plan, f.content) }
 
+// Version returns the storage version in the file, such as "3.7.0".
+func (f *Snapshot) Version() string { return f.version }
+
 // Members returns the members of the cluster.
 func (f *Snapshot) Members() *member.View { return f.members }
 

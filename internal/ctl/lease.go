@@ -184,11 +184,13 @@ func (t *tool) keepAlive(ctx context.Context, id client.LeaseID) error {
 	}
 	defer c.Close()
 	for {
+		renewed := false
 		answers, err := c.KeepAlive(ctx, id)
 		if err != nil {
 			return endedBy(ctx, leaseRefused(err))
 		}
 		for res := range answers {
+			renewed = true
 			if err := t.show(t.shownKeepAlive(res)); err != nil {
 				return err
 			}
@@ -197,8 +199,9 @@ func (t *tool) keepAlive(ctx context.Context, id client.LeaseID) error {
 		short, cancel := context.WithTimeout(ctx, t.global.commandTimeout)
 		_, err = c.KeepAliveOnce(short, id)
 		cancel()
-		if errors.Is(err, errs.LeaseNotFound) || ctx.Err() == nil && (errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.Unavailable) {
-			break // a lease without an answer for its TTL counts as expired
+		unanswered := ctx.Err() == nil && (errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.Unavailable)
+		if errors.Is(err, errs.LeaseNotFound) || renewed && unanswered {
+			break // the TTL has passed since the last answer
 		}
 		if err != nil {
 			return endedBy(ctx, leaseRefused(err))

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"go.uber.org/zap"
@@ -59,8 +58,8 @@ func (s *Service) snapshot(ctx context.Context, stream *rpc.Stream) error {
 		return toStatus(errors.Join(err, file.Close()))
 	}
 	size := zap.Int64("total-bytes", file.Bytes())
-	s.c.Logger.Info("sending database snapshot to client", size, zap.String("storage-version", s.c.StorageVersion))
-	err = s.sendSnapshot(stream, file.Bytes(), file.WriteTo)
+	s.c.Logger.Info("sending database snapshot to client", size, zap.String("storage-version", file.Version()))
+	err = sendSnapshot(stream, file)
 	if closed := file.Close(); err == nil {
 		err = closed
 	}
@@ -91,12 +90,12 @@ func (s *Service) mayHave(ctx context.Context, who access.Credential, file *stat
 	return by.Root()
 }
 
-func (s *Service) sendSnapshot(stream *rpc.Stream, size int64, write func(io.Writer) (int64, error)) error {
+func sendSnapshot(stream *rpc.Stream, file *state.Backup) error {
 	w := newWatchdog(stream.Reset, longestSnapshot)
 	defer w.stop()
-	out := &blobs{stream: stream, left: size, moved: w.moved}
-	out.message.Version = s.c.StorageVersion
-	_, err := write(out)
+	out := &blobs{stream: stream, left: file.Bytes(), moved: w.moved}
+	out.message.Version = file.Version()
+	_, err := file.WriteTo(out)
 	return err
 }
 

@@ -40,6 +40,9 @@ func (s *State) Backup() (*Backup, error) {
 // Bytes returns the size of the file.
 func (b *Backup) Bytes() int64 { return b.file.Bytes() }
 
+// Version returns the storage version in the file.
+func (b *Backup) Version() string { return b.file.Version() }
+
 // Position returns the last entry that is in the file, and its revision.
 func (b *Backup) Position() (index uint64, revision int64) {
 	return b.copy.Applied.Index, b.copy.Applied.Revision

@@ -477,12 +477,13 @@ func (r record) encode(b []byte) []byte {
 
 // Hash returns the hash of the keys at a revision. It covers the records that remain after a finished
 // compaction at compacted, in revision order, except for tombstones at compacted. If any key exists at the
-// revision, it also skips the records up to compacted that a reader at the revision does not see.
-func (m *Model) Hash(compacted, revision int64) uint32 {
+// revision, or if the hash belongs to a compaction, it also skips the records up to compacted that a reader at the
+// revision does not see.
+func (m *Model) Hash(compacted, revision int64, compaction bool) uint32 {
 	left, anyKept := m.left(compacted, revision)
 	data := []byte("key")
 	for _, r := range left {
-		if r.ModRevision <= compacted && anyKept && !r.kept || r.ModRevision == compacted && r.Version == 0 {
+		if r.ModRevision <= compacted && (anyKept || compaction) && !r.kept || r.ModRevision == compacted && r.Version == 0 {
 			continue
 		}
 		data = r.encode(data)

@@ -81,7 +81,7 @@ func verifyHash(view *mvcc.View, m *Model, rev int64) error {
 	if rev == under && h.Compacted != under {
 		under = m.Before // the hash before the last compaction
 	}
-	if want := m.Hash(under, rev); h.Hash != want || h.Compacted != under {
+	if want := m.Hash(under, rev, under != m.Compacted); h.Hash != want || h.Compacted != under {
 		return fmt.Errorf("the hash at revision %d, compacted at %d, is %d and must be %d, compacted at %d", rev, h.Compacted, h.Hash, want, under)
 	}
 	return nil
