@@ -241,3 +241,14 @@ func TestWriteTo_HasTheVersionOfACluster36(t *testing.T) {
 	require.NoError(t, b.Commit())
 	require.Equal(t, "3.6.0", buckets(t, saved(t, s))["meta"]["storageVersion"])
 }
+
+func TestWriteTo_FinishesACompactionAtRevisionZero(t *testing.T) {
+	s := newStore(t)
+	u, err := mvcc.Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	require.NoError(t, u.Compact(0))
+	b := s.NewBatch()
+	u.Save(b)
+	require.NoError(t, b.Commit())
+	require.Contains(t, buckets(t, saved(t, s))["meta"], finishedCompactKey)
+}

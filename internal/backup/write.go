@@ -421,7 +421,8 @@ func (f *Snapshot) meta(put func(key, value []byte) error) error {
 	for _, m := range all {
 		// Without finishedCompactKey a member repeats the compaction; this store may still have records that it
 		// deletes. But if all records have earlier revisions, upstream 3.4 needs that key to find its revision.
-		if m.key == scheduledCompactKey && !f.hasCompacted || m.key == finishedCompactKey && (!f.hasCompacted || f.compacted <= f.last) {
+		// Upstream does not repeat a compaction at revision 0, and would forget it.
+		if m.key == scheduledCompactKey && !f.hasCompacted || m.key == finishedCompactKey && (!f.hasCompacted || 0 < f.compacted && f.compacted <= f.last) {
 			continue
 		}
 		if err := put([]byte(m.key), m.value); err != nil {
