@@ -53,6 +53,7 @@ func TestClientCertificate_NamesTheUser(t *testing.T) {
 	require.NoError(t, root.put("b", "1"), "a token has priority")
 	mallory := dialAs(ca.Client(ca.Issue("mallory")))
 	require.Error(t, mallory.put("a", "2"), "there is no user mallory")
+	require.EqualError(t, dialAs(ca.Client(ca.Issue(""))).put("a", "2"), permissionDenied, "a certificate without a common name")
 
 	again := dialAs(config)
 	require.NoError(t, again.put("a", "3"))

@@ -24,6 +24,9 @@ func (g *Guard) checkRule(required methods.Access, v *machine.View, c Credential
 	}
 	switch required {
 	case methods.KnownUser, methods.PerKey:
+		if c.unnamed {
+			return errs.PermissionDenied // as with upstream; health checks take this error for a sign of life
+		}
 		return v.Auth.CheckUser(by.Subject)
 	case methods.Root, methods.RootLinearizable:
 		return by.Root()

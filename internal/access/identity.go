@@ -31,6 +31,8 @@ type CallInfo interface {
 type Credential struct {
 	token string
 	name  string
+	// unnamed means that the call has a client certificate without a common name.
+	unnamed bool
 	// conn is the state of the connection; nil for none.
 	conn *connState
 	// cached is the result of the access check; nil for none.
@@ -78,6 +80,7 @@ func (g *Guard) CredentialOf(a CallInfo) Credential {
 	}
 	if _, gateway := a.Metadata("grpcgateway-accept"); !gateway {
 		c.name = state.VerifiedChains[0][0].Subject.CommonName
+		c.unnamed = c.name == ""
 	}
 	return c
 }
