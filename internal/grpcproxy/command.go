@@ -185,7 +185,10 @@ func (s *settings) run(ctx context.Context, logger *zap.Logger, ready func(net.A
 		return err
 	}
 	defer cluster.Close()
-	roster := &Roster{Prefix: s.resolverPrefix, Address: s.advertiseClientURL, TTL: s.resolverTTL, Client: cluster, Logger: logger}
+	roster := &Roster{Address: s.advertiseClientURL, TTL: s.resolverTTL, Client: cluster, Logger: logger}
+	if s.resolverPrefix != "" {
+		roster.Prefix = s.namespace + s.resolverPrefix // a client must not be sent to a proxy of another namespace
+	}
 	var leased *client.Client
 	if s.leasingPrefix != "" {
 		plain, err := client.New(ctx, s.clientConfig(endpoints, memberTLS, logger, namelessCalls()...))

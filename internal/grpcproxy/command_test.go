@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -51,7 +52,7 @@ func TestCommand_ServesOverTLS(t *testing.T) {
 	dir := t.TempDir()
 	metrics := member.FreeAddress(t)
 	address := runCommand(t, "--endpoints", r.member, "--auto-tls", "--data-dir", dir, "--metrics-addr", "https://"+metrics,
-		"--resolver-prefix", "proxies", "--resolver-ttl", "60", "--advertise-client-url", "10.0.0.1:1", "--endpoints-auto-sync-interval", "10ms")
+		"--namespace", "a/", "--resolver-prefix", "proxies", "--resolver-ttl", "60", "--advertise-client-url", "10.0.0.1:1", "--endpoints-auto-sync-interval", "10ms")
 	_, err := os.Stat(filepath.Join(dir, "fixtures", "proxy", "cert.pem"))
 	require.NoError(t, err)
 	config := &tls.Config{InsecureSkipVerify: true}
@@ -61,6 +62,10 @@ func TestCommand_ServesOverTLS(t *testing.T) {
 	list, err := c.MemberList(r.ctx)
 	require.NoError(t, err)
 	require.Equal(t, []string{"10.0.0.1:1"}, list.Members[0].ClientURLs)
+	require.Eventually(t, func() bool {
+		res, err := c.Get(r.ctx, "proxies/", client.WithPrefix())
+		return err == nil && len(res.Kvs) == 1
+	}, time.Minute, 10*time.Millisecond, "the proxy registers inside its namespace")
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
 	res, err := web.Get("https://" + metrics + "/health")
 	require.NoError(t, err)
