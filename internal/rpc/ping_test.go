@@ -7,13 +7,14 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// busyPing handles a PING that follows DATA and, at once, the PING before. It returns the number of bytes that are ready to be sent.
+// busyPing handles a PING that follows DATA and, at once, the PING before. It returns the number of bytes that this adds to the output.
 func busyPing(c *Conn, data byte) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.out.wrote, c.pings.last = true, c.s.now()
+	before := c.mu.out.backlog()
 	c.ackLocked([8]byte{data}, c.pings.last)
-	return c.mu.out.backlog()
+	return c.mu.out.backlog() - before
 }
 
 func TestPing_OfABusyClientGetsNoWriteOfItsOwn(t *testing.T) {
