@@ -242,7 +242,8 @@ func settleHashRevision(c *circumstances, ours, _ *Answer) bool {
 }
 
 // settleHashAtCompaction allows the tested member to answer for one of the last compacted
-// revisions, with the hash that 3.4 had just before the compaction.
+// revisions, with the hash that 3.4 had just before the compaction. If the compaction has left no key, 3.7 has
+// another hash, which 3.4 cannot compute.
 func settleHashAtCompaction(c *circumstances, ours, theirs *Answer) bool {
 	r, ok := c.request.(*pb.HashKVRequest)
 	if !ok || ours.failed() || theirs.Code != codes.OutOfRange || theirs.Text != textCompacted {
@@ -255,6 +256,9 @@ func settleHashAtCompaction(c *circumstances, ours, theirs *Answer) bool {
 	before := proto.CloneOf(was)
 	before.Header = proto.CloneOf(ours.Message.(*pb.HashKVResponse).Header)
 	before.Header.Revision = c.state.revision
+	if slices.Contains(c.state.emptied, r.Revision) {
+		before.Hash = ours.Message.(*pb.HashKVResponse).Hash
+	}
 	*theirs = Answer{Message: before}
 	return true
 }

@@ -41,6 +41,8 @@ type state struct {
 	// atCompaction has the hashes of compacted revisions from before their compactions, if they
 	// were requested since the last start of the tested member.
 	atCompaction map[int64]*pb.HashKVResponse
+	// emptied has the compacted revisions at which no key exists.
+	emptied []int64
 }
 
 func newState() *state {

@@ -121,6 +121,15 @@ func (p *pair) step(op Operation) (theirs Answer, took []string, err error) {
 		return Answer{}, nil, &Mismatch{Index: len(p.history) - 1, History: p.history, Ours: ours, Theirs: theirs}
 	}
 	p.state.observe(op, theirs)
+	if r, ok := op.Request.(*pb.CompactionRequest); ok && !theirs.failed() {
+		left, err := p.all(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: r.Revision})
+		if err != nil {
+			return Answer{}, nil, p.broken(err)
+		}
+		if len(left) == 0 {
+			p.state.emptied = append(p.state.emptied, r.Revision)
+		}
+	}
 	return theirs, took, nil
 }
 
