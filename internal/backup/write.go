@@ -54,10 +54,11 @@ func NewPaced(s *store.Store, rest func()) (*Snapshot, error) {
 // cluster version in the file is lowered to target.
 func NewFor(s *store.Store, target string) (*Snapshot, error) { return newFor(s, target, nil) }
 
-// previousVersion is the older version whose members can share a cluster with this program. They refuse a file of a
-// later version.
+// previousVersion is the oldest version of upstream that can share a cluster with this program. A member of that version
+// refuses a file of a later one.
 const previousVersion = "3.6.0"
 
+// newFor prepares a snapshot of the version target. If target is "", the version follows that of the cluster.
 func newFor(s *store.Store, target string, rest func()) (*Snapshot, error) {
 	f := &Snapshot{store: s, version: target, rest: rest}
 	var err error

@@ -149,7 +149,7 @@ func (s *Service) leaseLeases(ctx context.Context, stream *rpc.Stream) error {
 	if err := receive(stream, &r); err != nil {
 		return err
 	}
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.awaitBarrier(ctx); err != nil {
 		return toStatus(err)
 	}
 	if s.c.Machine.View().Leases.Len() > fewLeases {

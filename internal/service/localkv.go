@@ -42,7 +42,7 @@ func (k localKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcd
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
-	if err := k.s.catchUp(ctx); err != nil {
+	if err := k.s.awaitBarrier(ctx); err != nil {
 		return nil, err
 	}
 	res := &etcdserverpb.RangeResponse{}

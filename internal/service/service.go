@@ -449,8 +449,9 @@ func (s *Service) linearizable(c *rpc.Call, read func(), failed func(error)) {
 	}
 }
 
-// catchUp is linearizable for a goroutine that may block.
-func (s *Service) catchUp(ctx context.Context) error {
+// awaitBarrier blocks until the published state has all writes that were acknowledged before the call. A sole voter
+// does not wait.
+func (s *Service) awaitBarrier(ctx context.Context) error {
 	if s.c.Replica.CanReadLocally() {
 		return nil
 	}

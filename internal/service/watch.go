@@ -293,7 +293,7 @@ func (ws *watchStream) catchUp(ctx context.Context) error {
 	if ws.caughtUp || !ws.who.HasToken() {
 		return nil
 	}
-	err := ws.s.catchUp(ctx) // it outlasts an election; some clients do not retry a failed stream
+	err := ws.s.awaitBarrier(ctx) // it outlasts an election; some clients do not retry a failed stream
 	ws.caughtUp = err == nil
 	return err
 }

@@ -101,7 +101,7 @@ func (c *cluster) compactEverything() {
 	_, err = c.anyone().Compact(c.t.Context(), res.Header.Revision, client.WithCompactPhysical())
 	require.NoError(c.t, err)
 	c.sameCompaction(res.Header.Revision)
-	time.Sleep(4 * compactionCheck)
+	time.Sleep(4 * compactionCheck) // a comparison without a difference leaves nothing to wait for
 	c.agree()
 }
 
@@ -114,7 +114,7 @@ func (c *cluster) renewAcrossLeaders(first, second int) {
 	granted, err := c.clients[first].Grant(ctx, ttl)
 	require.NoError(c.t, err)
 	id := client.LeaseID(granted.ID)
-	time.Sleep(8 * time.Second)
+	time.Sleep(8 * time.Second) // the lease ages by more than the tolerance below
 	c.lead(second)
 	_, err = c.clients[second].KeepAliveOnce(ctx, id)
 	require.NoError(c.t, err)
