@@ -182,6 +182,19 @@ func (r *revocations) check(chain []*x509.Certificate) error {
 	return nil
 }
 
+// covers reports whether r has a list of each issuer that has one in old.
+func (r *revocations) covers(old *revocations) bool {
+	if old == nil {
+		return true
+	}
+	for _, l := range old.lists {
+		if !slices.ContainsFunc(r.lists, func(o revoked) bool { return bytes.Equal(o.issuer, l.issuer) }) {
+			return false
+		}
+	}
+	return true
+}
+
 func (r *revocations) same(o *revocations) bool {
 	if r == nil || o == nil {
 		return r == o

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -49,69 +50,98 @@ func (f *Files) paired() error {
 	return nil
 }
 
-// material has the contents of the files.
+// material has the contents of the files. It does not change after load has returned it.
 type material struct {
-	pair *tls.Certificate // nil without a pair
-	pool *x509.CertPool   // nil without a CA file
-	crl  *revocations     // nil without a CRL file
+	pair        *tls.Certificate    // nil without a pair
+	authorities []*x509.Certificate // nil without a CA file
+	pool        *x509.CertPool      // has the authorities; nil without a CA file
+	crl         *revocations        // nil without a CRL file
 
-	sources map[string]source // by path
+	// The files from which the fields above were made.
+	certFile, keyFile, caFile, crlFile source
 }
 
 // source is a file as it was read.
 type source struct {
 	content []byte
 	regular bool
+	read    bool // false before the first reading
 }
 
-// load reads all files. An error names the file and the setting. The parameter previous has the
-// contents that are in use, or is nil at the start.
-func (f *Files) load(previous *material) (*material, error) {
-	m := &material{sources: map[string]source{}}
-	read := func(setting, path string, limit int64) ([]byte, error) {
-		s, err := readSource(setting, path, limit, previous)
-		m.sources[path] = s
-		return s.content, err
+// load reads all files. The parameter previous has the contents that are in use, or is empty at the
+// start. If a file cannot be used, the result keeps its previous contents, and the error names the
+// file and the setting. So a damaged key does not hold back a revocation.
+func (f *Files) load(previous material) (*material, error) {
+	m := previous
+	pairErr := f.loadPair(&m)
+	// New authorities are trusted only together with the CRL that belongs to them.
+	trust := m
+	caErr := f.loadCA(&trust)
+	crlErr := f.loadCRL(&trust)
+	// The new CRL may omit an authority that the unusable CA file was meant to remove.
+	if crlErr == nil && (caErr == nil || trust.crl.covers(m.crl)) {
+		m = trust
 	}
-	if f.Cert != "" {
-		cert, err := read(f.CertName, f.Cert, maxFile)
-		if err != nil {
-			return nil, err
-		}
-		key, err := read(f.KeyName, f.Key, maxFile)
-		if err != nil {
-			return nil, err
-		}
-		pair, err := tls.X509KeyPair(cert, key)
-		if err != nil {
-			return nil, fmt.Errorf("%s %s and %s %s: %w", f.CertName, f.Cert, f.KeyName, f.Key, err)
-		}
-		m.pair = &pair
+	return &m, errors.Join(pairErr, caErr, crlErr)
+}
+
+// loadPair reads the certificate and its key into m. After an error, m is unchanged.
+func (f *Files) loadPair(m *material) error {
+	if f.Cert == "" {
+		return nil
 	}
-	var authorities []*x509.Certificate
-	if f.CA != "" {
-		text, err := read(f.CAName, f.CA, maxFile)
-		if err != nil {
-			return nil, err
-		}
-		if authorities = certificates(text); len(authorities) == 0 {
-			return nil, fmt.Errorf("%s %s: there is no certificate in it", f.CAName, f.CA)
-		}
-		m.pool = x509.NewCertPool()
-		for _, c := range authorities {
-			m.pool.AddCert(c)
-		}
+	cert, err := readSource(f.CertName, f.Cert, maxFile, m.certFile)
+	if err != nil {
+		return err
 	}
-	if f.CRL != "" {
-		content, err := read(f.CRLName, f.CRL, maxCRL)
-		if err != nil {
-			return nil, err
-		}
-		if m.crl, err = parseRevocations(content, authorities); err != nil {
-			return nil, fmt.Errorf("%s %s: %w", f.CRLName, f.CRL, err)
-		}
+	key, err := readSource(f.KeyName, f.Key, maxFile, m.keyFile)
+	if err != nil {
+		return err
 	}
-	return m, nil
+	pair, err := tls.X509KeyPair(cert.content, key.content)
+	if err != nil {
+		return fmt.Errorf("%s %s and %s %s: %w", f.CertName, f.Cert, f.KeyName, f.Key, err)
+	}
+	m.pair, m.certFile, m.keyFile = &pair, cert, key
+	return nil
+}
+
+// loadCA reads the authorities into m. After an error, m is unchanged.
+func (f *Files) loadCA(m *material) error {
+	if f.CA == "" {
+		return nil
+	}
+	file, err := readSource(f.CAName, f.CA, maxFile, m.caFile)
+	if err != nil {
+		return err
+	}
+	authorities := certificates(file.content)
+	if len(authorities) == 0 {
+		return fmt.Errorf("%s %s: there is no certificate in it", f.CAName, f.CA)
+	}
+	m.authorities, m.pool, m.caFile = authorities, x509.NewCertPool(), file
+	for _, c := range authorities {
+		m.pool.AddCert(c)
+	}
+	return nil
+}
+
+// loadCRL reads the revocations into m, and checks them with the authorities of m. After an error, m
+// is unchanged.
+func (f *Files) loadCRL(m *material) error {
+	if f.CRL == "" {
+		return nil
+	}
+	file, err := readSource(f.CRLName, f.CRL, maxCRL, m.crlFile)
+	if err != nil {
+		return err
+	}
+	crl, err := parseRevocations(file.content, m.authorities)
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", f.CRLName, f.CRL, err)
+	}
+	m.crl, m.crlFile = crl, file
+	return nil
 }
 
 // certificates returns the certificates of a PEM bundle. As with the bundles of the system,
@@ -135,17 +165,17 @@ const (
 	maxCRL = 16 << 20
 )
 
-// readSource reads a file. A reload, for which previous is not nil, has two more rules:
+// readSource reads a file. A reload, for which previous has been read, has two more rules:
 //
 //   - Only a regular file is opened, because a pipe could block. A pipe that was read at the start
 //     keeps its content.
 //   - A changed file with an incomplete PEM block is an error, because it may be half-written.
-func readSource(setting, path string, limit int64, previous *material) (source, error) {
+func readSource(setting, path string, limit int64, previous source) (source, error) {
 	info, err := os.Stat(path)
 	regular := err != nil || info.Mode().IsRegular() // after an error, readFile reports the cause
-	if previous != nil && !regular {
-		if old := previous.sources[path]; !old.regular {
-			return old, nil
+	if previous.read && !regular {
+		if !previous.regular {
+			return previous, nil
 		}
 		return source{}, fmt.Errorf("%s %s: it is not a regular file", setting, path)
 	}
@@ -153,10 +183,10 @@ func readSource(setting, path string, limit int64, previous *material) (source, 
 	if err != nil {
 		return source{}, err
 	}
-	if previous != nil && !bytes.Equal(content, previous.sources[path].content) && CutShort(content) {
+	if previous.read && !bytes.Equal(content, previous.content) && CutShort(content) {
 		return source{}, fmt.Errorf("%s %s: it is damaged: a PEM block in it is incomplete", setting, path)
 	}
-	return source{content, regular}, nil
+	return source{content: content, regular: regular, read: true}, nil
 }
 
 // CutShort reports whether PEM text has a whole block, and also one that cannot be decoded.

@@ -40,7 +40,7 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 		return nil, err
 	}
 	now, seen := time.Now(), f.files.look()
-	good, err := f.files.load(nil)
+	good, err := f.files.load(material{})
 	if err != nil {
 		return nil, err
 	}
@@ -76,19 +76,21 @@ func (f *follower) now() (m *material, generation int) {
 	if f.mu.settled && seen.same(&f.mu.seen) {
 		return f.mu.good, f.mu.generation
 	}
-	m, err := f.files.load(f.mu.good)
+	m, err := f.files.load(*f.mu.good)
 	changed := !seen.same(&f.mu.seen)
 	// After an error the files are read again each time, because a change of permissions may
 	// not change the stamp.
 	f.mu.seen, f.mu.settled = seen, err == nil && !seen.fresh(now)
+	reloaded := !m.same(f.mu.good)
+	if reloaded {
+		f.mu.good, f.mu.warned = m, false
+		f.mu.generation++
+		f.logger.Info("reloaded TLS files", zap.Strings("files", f.files.paths()))
+	}
 	switch {
 	case err != nil:
 		f.complain(err)
-	case !m.same(f.mu.good):
-		f.mu.good, f.mu.complaint, f.mu.warned = m, "", false
-		f.mu.generation++
-		f.logger.Info("reloaded TLS files", zap.Strings("files", f.files.paths()))
-	case changed:
+	case reloaded || changed:
 		f.mu.complaint = ""
 	}
 	return f.mu.good, f.mu.generation

@@ -113,3 +113,62 @@ func TestCRL_WarnsWhenItExpires(t *testing.T) {
 		}
 	})
 }
+
+func TestReload_ADamagedFileHoldsBackNoRevocation(t *testing.T) {
+	for _, name := range []string{"server.crt", "server.key", "ca"} {
+		t.Run(name, func(t *testing.T) {
+			ca := newAuthority(t, "ca")
+			user, files := ca.issue("user"), ca.issue("server")
+			files.CRL = ca.revoke()
+			user.CA = ca.path("copy")
+			require.NoError(t, os.WriteFile(user.CA, contentOf(t, files.CA), 0o600))
+			server, err := NewServer(ServerOptions{Files: files})
+			require.NoError(t, err)
+			client, err := NewClient(ClientOptions{Files: user})
+			require.NoError(t, err)
+
+			require.NoError(t, os.WriteFile(ca.path(name), []byte("damage"), 0o600))
+			_, err = shake(t, server.Config(), client.Config())
+			require.NoError(t, err, "the previous contents stay in force")
+			ca.revoke(serialOf(t, user))
+			_, err = shake(t, server.Config(), client.Config())
+			require.ErrorContains(t, err, "tls: bad certificate")
+		})
+	}
+}
+
+func TestReload_ADamagedCRLHoldsBackOnlyTheAuthorities(t *testing.T) {
+	ca, other := newAuthority(t, "ca"), newAuthority(t, "other")
+	files := ca.issue("server")
+	files.CRL = ca.revoke()
+	f, err := follow(files, nil, nil)
+	require.NoError(t, err)
+
+	require.NoError(t, os.WriteFile(files.CRL, []byte("damage"), 0o600))
+	require.NoError(t, os.WriteFile(files.CA, slices.Concat(contentOf(t, files.CA), contentOf(t, other.path("ca"))), 0o600))
+	renewed := serialOf(t, ca.issue("server"))
+	m, _ := f.now()
+	require.Equal(t, renewed, m.pair.Leaf.SerialNumber.Int64())
+	require.Len(t, m.authorities, 1)
+
+	ca.revoke()
+	m, _ = f.now()
+	require.Len(t, m.authorities, 2)
+}
+
+func TestReload_KeepsTheListOfACAThatIsStillTrusted(t *testing.T) {
+	ca, next := newAuthority(t, "ca"), newAuthority(t, "next")
+	files := ca.issue("server")
+	files.CRL = ca.revoke(4711)
+	f, err := follow(files, nil, nil)
+	require.NoError(t, err)
+
+	require.NoError(t, os.WriteFile(files.CA, []byte("damage"), 0o600))
+	require.NoError(t, os.WriteFile(files.CRL, contentOf(t, next.revoke()), 0o600))
+	_, generation := f.now()
+	require.Zero(t, generation)
+
+	require.NoError(t, os.WriteFile(files.CA, contentOf(t, next.path("ca")), 0o600))
+	m, _ := f.now()
+	require.Equal(t, "next", m.crl.lists[0].common)
+}
