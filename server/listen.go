@@ -62,6 +62,7 @@ type listeners struct {
 	clients, peers, metrics []net.Listener
 	console                 []net.Listener                 // served by the RPC server, like clients
 	protocols               map[net.Listener]rpc.Protocols // of clients and console
+	optionalTLS             map[net.Listener]*tls.Config   // of those among clients that serve both http and https
 
 	shares  descriptors.Shares // how many connections each kind may have open
 	refused listen.Refused     // logs refused connections on all but the peer ports
@@ -108,15 +109,23 @@ func (l *listeners) bind(c *Config, logger *zap.Logger) (err error) {
 
 // bindClients opens the listeners of the RPC server, which limits their connections and performs
 // the TLS handshakes. If --listen-client-http-urls is set, --listen-client-urls serve only gRPC. A
-// URL that is in both lists serves gRPC and HTTP.
+// URL that is in both lists serves gRPC and HTTP. If a list has an address with http and with https, one
+// listener serves both.
 func (l *listeners) bindClients(c *Config, config *tls.Config) error {
-	l.protocols = map[net.Listener]rpc.Protocols{}
-	open := func(setting string, u url.URL, protocols rpc.Protocols) error {
+	l.protocols, l.optionalTLS = map[net.Listener]rpc.Protocols{}, map[net.Listener]*tls.Config{}
+	open := func(setting string, list []url.URL, u url.URL, protocols rpc.Protocols) error {
+		both := servesBoth(list, u)
+		if both && secure(u) {
+			return nil
+		}
 		n, err := openURL(u, c)
 		if err != nil {
 			return fmt.Errorf("--%s: %w", setting, err)
 		}
-		if secure(u) {
+		switch {
+		case both:
+			l.optionalTLS[n] = config
+		case secure(u):
 			n = tls.NewListener(socket.Listener(n), config)
 		}
 		l.clients = append(l.clients, n)
@@ -128,7 +137,7 @@ func (l *listeners) bindClients(c *Config, config *tls.Config) error {
 		if len(c.ListenClientHTTPURLs) > 0 && !shared(c.ListenClientHTTPURLs, u) {
 			protocols = rpc.GRPC
 		}
-		if err := open("listen-client-urls", u, protocols); err != nil {
+		if err := open("listen-client-urls", c.ListenClientURLs, u, protocols); err != nil {
 			return err
 		}
 	}
@@ -136,11 +145,16 @@ func (l *listeners) bindClients(c *Config, config *tls.Config) error {
 		if shared(c.ListenClientURLs, u) {
 			continue
 		}
-		if err := open("listen-client-http-urls", u, rpc.Web); err != nil {
+		if err := open("listen-client-http-urls", c.ListenClientHTTPURLs, u, rpc.Web); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// servesBoth reports whether u is a TCP address that list has with http and with https.
+func servesBoth(list []url.URL, u url.URL) bool {
+	return strings.HasPrefix(u.Scheme, "http") && shared(list, url.URL{Scheme: "http", Host: u.Host}) && shared(list, url.URL{Scheme: "https", Host: u.Host})
 }
 
 // bindConsole opens the console's own listeners.
@@ -172,6 +186,14 @@ func forHTTP(l net.Listener, u url.URL, config *tls.Config, limit *listen.Limit,
 		l = listen.Secure(l, config, handshakeTimeout, limit.Refused)
 	}
 	return l
+}
+
+// serve serves one of the listeners of clients or of the console, until s stops.
+func (l *listeners) serve(s *rpc.Server, n net.Listener) error {
+	if config := l.optionalTLS[n]; config != nil {
+		return s.ServeOptionalTLS(n, l.protocols[n], config)
+	}
+	return s.ServeOnly(n, l.protocols[n])
 }
 
 func (l *listeners) close() {

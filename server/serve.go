@@ -62,7 +62,7 @@ func (m *Member) serve() error {
 	m.counts.RPC(m.rpc.Stats, extensive)
 	for _, l := range slices.Concat(m.listeners.clients, m.listeners.console) {
 		m.background.Go(func() {
-			if err := m.rpc.ServeOnly(l, m.listeners.protocols[l]); !errors.Is(err, rpc.ErrServerClosed) {
+			if err := m.listeners.serve(m.rpc, l); !errors.Is(err, rpc.ErrServerClosed) {
 				m.fail(fmt.Errorf("serve %s: %w", l.Addr(), err))
 			}
 		})

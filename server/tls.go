@@ -53,12 +53,6 @@ func (v *validator) checkTLS() {
 	if noPeerPair && v.PeerAutoTLS && slices.ContainsFunc(v.ListenPeerURLs, secure) {
 		v.refuse("no member would accept a self-signed certificate beside --peer-client-cert-auth or --peer-trusted-ca-file", "peer-auto-tls")
 	}
-	for _, u := range v.ListenClientURLs {
-		plain := url.URL{Scheme: "http", Host: u.Host}
-		if u.Scheme == "https" && shared(v.ListenClientURLs, plain) {
-			v.refuse(u.Host+" cannot serve both http and https: give each a port of its own", "listen-client-urls")
-		}
-	}
 	if err := v.clientAllow().Validate(); err != nil {
 		v.refuse(err.Error(), "client-cert-allowed-hostname", "client-transport-security.allowed-cn")
 	}

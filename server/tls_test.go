@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"testing"
@@ -25,6 +26,33 @@ func trusting(t *testing.T, certFile string) *tls.Config {
 	return &tls.Config{RootCAs: member.Trusting(t, certFile), ServerName: "localhost"}
 }
 
+// servesGRPCAndHTTP calls a member at addr with both protocols. It uses TLS if u is a URL with TLS.
+func servesGRPCAndHTTP(t *testing.T, addr net.Addr, u url.URL, certFile string) {
+	t.Helper()
+	raw := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, addr.Network(), addr.String())
+	}
+	creds, scheme := plain(), "http"
+	if secure(u) {
+		creds, scheme = credentials.NewTLS(trusting(t, certFile)), "https"
+	}
+	conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(creds),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return raw(ctx, "", "") }))
+	require.NoError(t, err)
+	_, err = call[etcdserverpb.PutResponse](t, conn, "KV/Put", &etcdserverpb.PutRequest{Key: []byte(u.Scheme), Value: []byte("v")})
+	require.NoError(t, err, u.String())
+	require.NoError(t, conn.Close())
+
+	transport := &http.Transport{DialContext: raw, TLSClientConfig: trusting(t, certFile)}
+	defer transport.CloseIdleConnections()
+	res, err := (&http.Client{Transport: transport}).Get(scheme + "://localhost/version")
+	require.NoError(t, err, u.String())
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	require.NoError(t, err)
+	require.Contains(t, string(body), `"etcdserver":"3.7.1"`)
+}
+
 // A member has plain and TLS listeners, on ports and on sockets. Each one serves
 // gRPC and HTTP.
 func TestListeners_PlainAndSecure(t *testing.T) {
@@ -36,29 +64,7 @@ func TestListeners_PlainAndSecure(t *testing.T) {
 	m := start(t, c)
 	defer m.Close()
 	for i, u := range c.ListenClientURLs {
-		addr := m.ClientAddresses()[i]
-		raw := func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, addr.Network(), addr.String())
-		}
-		creds, scheme := plain(), "http"
-		if secure(u) {
-			creds, scheme = credentials.NewTLS(trusting(t, c.ClientCertFile)), "https"
-		}
-		conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(creds),
-			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return raw(ctx, "", "") }))
-		require.NoError(t, err)
-		_, err = call[etcdserverpb.PutResponse](t, conn, "KV/Put", &etcdserverpb.PutRequest{Key: []byte(u.Scheme), Value: []byte("v")})
-		require.NoError(t, err, u.String())
-		require.NoError(t, conn.Close())
-
-		transport := &http.Transport{DialContext: raw, TLSClientConfig: trusting(t, c.ClientCertFile)}
-		res, err := (&http.Client{Transport: transport}).Get(scheme + "://localhost/version")
-		require.NoError(t, err, u.String())
-		body, err := io.ReadAll(res.Body)
-		require.NoError(t, err)
-		res.Body.Close()
-		require.Contains(t, string(body), `"etcdserver":"3.7.1"`)
-		transport.CloseIdleConnections()
+		servesGRPCAndHTTP(t, m.ClientAddresses()[i], u, c.ClientCertFile)
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: trusting(t, c.ClientCertFile), ForceAttemptHTTP2: true}}
 	res, err := client.Get("https://" + m.listeners.metrics[0].Addr().String() + "/health")
@@ -69,12 +75,40 @@ func TestListeners_PlainAndSecure(t *testing.T) {
 	client.CloseIdleConnections()
 }
 
+func TestListeners_PlainAndSecureOnOnePort(t *testing.T) {
+	address := freeAddresses(t, 1)[0]
+	c := testConfig(t)
+	c.ClientCertFile, c.ClientKeyFile = member.Certificate(t)
+	c.ListenClientURLs = mustURLs("http://" + address + ",https://" + address)
+	m := start(t, c)
+	require.Len(t, m.ClientAddresses(), 1)
+	for _, u := range c.ListenClientURLs {
+		servesGRPCAndHTTP(t, m.ClientAddresses()[0], u, c.ClientCertFile)
+	}
+
+	// Clients that have not chosen, or have stopped within the handshake, do not delay the end.
+	for _, sent := range []string{"", "\x16"} {
+		conn, err := net.Dial("tcp", address)
+		require.NoError(t, err)
+		defer conn.Close()
+		_, err = io.WriteString(conn, sent)
+		require.NoError(t, err)
+	}
+	require.NoError(t, m.Close())
+}
+
 func TestClientCertificate_IsRequired(t *testing.T) {
+	address := freeAddresses(t, 1)[0]
+	t.Run("https", func(t *testing.T) { requiresAClientCertificate(t, "https://127.0.0.1:0") })
+	t.Run("beside http", func(t *testing.T) { requiresAClientCertificate(t, "http://"+address+",https://"+address) })
+}
+
+func requiresAClientCertificate(t *testing.T, urls string) {
 	c := testConfig(t)
 	c.ClientCertFile, c.ClientKeyFile = member.Certificate(t)
 	clientCert, clientKey := member.Certificate(t)
 	c.ClientTrustedCAFile = clientCert
-	c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs(urls)
 	m := start(t, c)
 	defer m.Close()
 	get := func(config *tls.Config) error {

@@ -125,14 +125,17 @@ func rawClose(nc net.Conn) {
 
 // routineConn owns a connection from accept to close: handshake, protocol, frames. Server.Close
 // waits for it.
-func (s *Server) routineConn(nc net.Conn, protocols Protocols) {
+func (s *Server) routineConn(nc net.Conn, p port) {
 	defer s.wg.Done()
 	nc.SetDeadline(time.Now().Add(s.limits.HandshakeTimeout))
 	br := bufio.NewReaderSize(nc, firstBuffer)
+	if p.optionalTLS != nil {
+		nc = s.upgrade(nc, br, p.optionalTLS)
+	}
 	spoken, state := s.handshake(nc, br)
 	switch spoken {
 	case protoH1:
-		if protocols&Web == 0 {
+		if p.protocols&Web == 0 {
 			s.refused(nc.RemoteAddr(), "", errNoWeb)
 			break
 		}
@@ -141,7 +144,7 @@ func (s *Server) routineConn(nc net.Conn, protocols Protocols) {
 		}
 	case protoH2:
 		c := newConn(s, nc, br, state)
-		c.protocols = protocols
+		c.protocols = p.protocols
 		if s.adopt(c) {
 			if s.stopping() {
 				c.drain()

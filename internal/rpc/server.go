@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -172,6 +173,17 @@ func (s *Server) Serve(l net.Listener) error { return s.ServeOnly(l, All) }
 
 // ServeOnly does the same as Serve for a listener with some of the protocols.
 func (s *Server) ServeOnly(l net.Listener, protocols Protocols) error {
+	return s.accept(l, port{protocols: protocols})
+}
+
+// port describes what the connections of a listener may speak.
+type port struct {
+	protocols   Protocols
+	optionalTLS *tls.Config // nil, unless the client chooses between TLS and plain text
+}
+
+// accept is the loop of Serve.
+func (s *Server) accept(l net.Listener, p port) error {
 	l = listen.Steady(l, s.log)
 	s.mu.Lock()
 	if s.mu.closed || s.mu.draining {
@@ -194,7 +206,7 @@ func (s *Server) ServeOnly(l net.Listener, protocols Protocols) error {
 		nc, err := l.Accept()
 		switch {
 		case err == nil:
-			s.start(nc, protocols)
+			s.start(nc, p)
 		case s.stopping():
 			return ErrServerClosed
 		default:
@@ -210,7 +222,7 @@ func (s *Server) stopping() bool {
 }
 
 // start starts the goroutine of a new connection, or closes it.
-func (s *Server) start(nc net.Conn, protocols Protocols) {
+func (s *Server) start(nc net.Conn, p port) {
 	s.mu.Lock()
 	full := s.limits.MaxConnections > 0 && len(s.mu.pending)+len(s.mu.conns) >= s.limits.MaxConnections
 	if s.mu.closed || s.mu.draining || full {
@@ -225,7 +237,7 @@ func (s *Server) start(nc net.Conn, protocols Protocols) {
 	s.mu.pending[nc] = true
 	s.wg.Add(1)
 	s.mu.Unlock()
-	go s.routineConn(nc, protocols)
+	go s.routineConn(nc, p)
 }
 
 // refused reports a connection that is not served.

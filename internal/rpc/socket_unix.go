@@ -13,6 +13,9 @@ func (c *Conn) readable() bool {
 	if t, ok := nc.(*tls.Conn); ok {
 		nc = t.NetConn()
 	}
+	if r, ok := nc.(*rewound); ok {
+		nc = r.Conn
+	}
 	sc, ok := nc.(syscall.Conn)
 	if !ok {
 		return false
