@@ -214,22 +214,43 @@ func TestToUpstream_LogBehindTheStore(t *testing.T) {
 	require.EqualValues(t, 2, log.Snapshot)
 }
 
-func TestToUpstream_RefusesACheckpointInTheTail(t *testing.T) {
+// withTail returns the disk of a member with an uncommitted request at index 2.
+func withTail(t *testing.T, r *etcdserverpb.InternalRaftRequest) *disk.FS {
 	fs := disk.New()
 	d, err := datadir.Open(datadir.Options{
 		FS: fs, Path: "data", WAL: wal.Options{SegmentBytes: 1 << 20}, Store: store.Options{DisableAutomaticCompactions: true},
 		Begin: datadir.NewCluster(1, []member.Member{{ID: 1, Name: "one", PeerURLs: []string{"http://127.0.0.1:1"}}}),
 	})
 	require.NoError(t, err)
-	data, err := (&etcdserverpb.InternalRaftRequest{LeaseCheckpoint: &etcdserverpb.LeaseCheckpointRequest{
-		Checkpoints: []*etcdserverpb.LeaseCheckpoint{{ID: 7, Remaining_TTL: 3}},
-	}}).MarshalVT()
+	data, err := r.MarshalVT()
 	require.NoError(t, err)
 	last := &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: proto.Uint64(2), Index: proto.Uint64(2), Data: data}
 	require.NoError(t, d.Log.Append(wal.Batch{Entries: []*raftpb.Entry{last}, HardState: &raftpb.HardState{Term: proto.Uint64(2), Commit: proto.Uint64(1)}}))
 	require.NoError(t, errors.Join(d.Log.Sync(), d.Log.Close(), d.Close()))
+	t.Run("apply the first entry", func(t *testing.T) { open(t, fs) })
+	return fs
+}
 
-	require.ErrorContains(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.7.0"), "would end leases early")
+// The last member of a stopping cluster still leads, and proposes checkpoints that are never committed.
+func TestToUpstream_GivesACheckpointInTheTailTheFullTTL(t *testing.T) {
+	for _, target := range []string{"3.7.0", "3.4.0"} {
+		fs := withTail(t, &etcdserverpb.InternalRaftRequest{LeaseCheckpoint: &etcdserverpb.LeaseCheckpointRequest{
+			Checkpoints: []*etcdserverpb.LeaseCheckpoint{{ID: 7, Remaining_TTL: 3}},
+		}})
+		require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, target))
+		log, err := upstream.ReadLog(fs, "data/member/wal", 1)
+		require.NoError(t, err)
+		var r etcdserverpb.InternalRaftRequest
+		require.NoError(t, r.UnmarshalVT(log.Entries[len(log.Entries)-1].GetData()))
+		require.EqualValues(t, 7, r.LeaseCheckpoint.Checkpoints[0].ID)
+		require.Zero(t, r.LeaseCheckpoint.Checkpoints[0].Remaining_TTL)
+	}
+}
+
+func TestToUpstream_RefusesARequestInTheTailForAnOlderVersion(t *testing.T) {
+	fs := withTail(t, &etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("k")}})
+	require.ErrorContains(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.6.0"), "entry 2 is not applied")
+	require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.7.0"))
 }
 
 // The old data cannot be moved, because its folder is a mount point for example. Upstream's member goes on with it. The next

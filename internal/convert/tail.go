@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/api/version"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/member"
 )
@@ -100,10 +101,31 @@ func hasChange(v *member.View, c *raftpb.ConfChange) bool {
 
 func samePeer(a, b member.Member) bool { return a.ID == b.ID && slices.Equal(a.PeerURLs, b.PeerURLs) }
 
-// shortensLease reports whether an entry has a checkpoint of a lease below its full TTL. Upstream would renew the lease
-// only to that TTL from then on.
-func shortensLease(e *raftpb.Entry) bool {
-	var r etcdserverpb.InternalRaftRequest
-	return e.GetType() == raftpb.EntryNormal && r.UnmarshalVTUnsafe(e.GetData()) == nil &&
-		slices.ContainsFunc(r.GetLeaseCheckpoint().GetCheckpoints(), func(c *etcdserverpb.LeaseCheckpoint) bool { return c.Remaining_TTL > 0 })
+// tailForUpstream returns the entries that a member has not applied, in the form in which upstream's etcd of the version
+// target may apply them. A killed member has such entries, and so has a leader that was stopped after its followers.
+func tailForUpstream(tail []*raftpb.Entry, target string) ([]*raftpb.Entry, error) {
+	tail = slices.Clone(tail)
+	for i, e := range tail {
+		var r etcdserverpb.InternalRaftRequest
+		normal := e.GetType() == raftpb.EntryNormal && r.UnmarshalVT(e.GetData()) == nil
+		// A leader proposes these without a client. All versions apply them.
+		ofLeader := normal && (len(e.GetData()) == 0 || r.LeaseRevoke != nil || r.LeaseCheckpoint != nil)
+		if !ofLeader && target != version.Storage {
+			return nil, fmt.Errorf("entry %d is not applied, and may need version %s: start the member once more, with a quorum of its cluster, and stop it with SIGTERM",
+				e.GetIndex(), version.Storage)
+		}
+		if !normal || r.LeaseCheckpoint == nil {
+			continue
+		}
+		// After a checkpoint below the full TTL, upstream would renew the lease only to that TTL.
+		for _, c := range r.LeaseCheckpoint.Checkpoints {
+			c.Remaining_TTL = 0
+		}
+		data, err := r.MarshalVT()
+		if err != nil {
+			return nil, err
+		}
+		tail[i] = &raftpb.Entry{Type: e.Type, Term: e.Term, Index: e.Index, Data: data}
+	}
+	return tail, nil
 }

@@ -2,11 +2,9 @@ package convert
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	iofs "io/fs"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,7 +12,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"etcd.alt/api/version"
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/space"
@@ -114,12 +111,9 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	if err := upstream.WriteSnapshot(c.FS, snap, file.Members(), at); err != nil {
 		return err
 	}
-	entries := r.Entries[d.Applied.Index-r.Prev.Index:]
-	if len(entries) > 0 && target != version.Storage {
-		return fmt.Errorf("the member was killed, and the end of its log may need version %s: start it once more, and stop it with SIGTERM", version.Storage)
-	}
-	if slices.ContainsFunc(entries, shortensLease) {
-		return errors.New("the member was killed, and upstream would end leases early after the end of its log: start it once more, and stop it with SIGTERM")
+	entries, err := tailForUpstream(r.Entries[d.Applied.Index-r.Prev.Index:], target)
+	if err != nil {
+		return err
 	}
 	// After a power cut, the log's commit index may be below the applied index. Upstream ignores a snapshot above the commit
 	// index.
