@@ -54,15 +54,16 @@ func Restore(b *store.Batch, enabled bool, revision uint64, users []*authpb.User
 // Inherit copies into a restored state what the other source does not record. The view before is an earlier state of
 // the same cluster.
 //
-// A user with the same password hash counts as the same user, and so keeps its watchers. Tokens stay valid only if the
-// auth revision is the same. Otherwise authentication may have been disabled meanwhile.
+// A user with the same password hash counts as the same user, and so keeps its watchers. A user without a hash counts
+// as the same, and tokens stay valid, only if the auth revision is the same. Otherwise the user may have been added anew, or
+// authentication may have been disabled meanwhile.
 func (s *State) Inherit(b *store.Batch, before *View) {
 	now := s.View()
 	unchanged := now.Revision == before.Revision
 	for _, name := range now.Users() {
 		u, _ := now.User(name)
 		old, ok := before.User(name)
-		if !ok || !bytes.Equal(old.Hash, u.Hash) {
+		if !ok || !bytes.Equal(old.Hash, u.Hash) || len(u.Hash) == 0 && !unchanged {
 			continue
 		}
 		heir := &User{Name: u.Name, Hash: u.Hash, NoPassword: u.NoPassword, Roles: u.Roles, Made: old.Made, Changed: u.Changed}

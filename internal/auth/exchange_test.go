@@ -69,3 +69,23 @@ func TestSortByRange_LeavesOnePermissionForEachRange(t *testing.T) {
 	require.True(t, proto.Equal(permission(authpb.Permission_READ, "b"), r.Permissions[0]))
 	require.True(t, proto.Equal(permission(authpb.Permission_READWRITE, "z"), r.Permissions[1]))
 }
+
+func TestInherit_TellsUsersApartByTheirHashes(t *testing.T) {
+	restored := func(revision uint64) (*book, *State) {
+		b := newBook(t)
+		users := []*authpb.User{{Name: []byte("hashed"), Password: []byte("hash")}, {Name: []byte("bare"), Options: &authpb.UserAddOptions{NoPassword: true}}}
+		require.NoError(t, b.do(func(b *store.Batch) error { return Restore(b, true, revision, users, nil) }))
+		s, err := Load(b.store)
+		require.NoError(t, err)
+		return b, s
+	}
+	_, before := restored(5)
+	b, now := restored(9)
+	require.NoError(t, b.do(func(b *store.Batch) error { now.Inherit(b, before.View()); return nil }))
+	now, err := Load(b.store)
+	require.NoError(t, err)
+	hashed, _ := now.View().User("hashed")
+	require.EqualValues(t, 5, hashed.Made)
+	bare, _ := now.View().User("bare")
+	require.EqualValues(t, 9, bare.Made, "it may have been deleted and added again")
+}
