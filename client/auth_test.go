@@ -227,6 +227,27 @@ func TestLogin_FindsAMemberThatMakesTokens(t *testing.T) {
 	require.ErrorIs(t, err, errs.VerifyOnly)
 }
 
+// Authentication is enabled after the client has started. The member denies calls without a token by their certificate.
+func TestLogin_FollowsADenialWithoutAToken(t *testing.T) {
+	f := startFake(t, func(c *received) error {
+		switch {
+		case c.method == methodAuthenticate.path && c.nth == 1:
+			return answer(errs.Status(errs.AuthNotEnabled))
+		case c.method == methodAuthenticate.path:
+			return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "t"})
+		case c.nth == 2:
+			return c.stream.SendMsg(&etcdserverpb.PutResponse{})
+		}
+		return answer(errs.Status(errs.PermissionDenied))
+	})
+	c := connectTo(t, Config{Endpoints: []string{f.address}, Username: "u", Password: "p"})
+	_, err := c.Put(within(t, time.Minute), "k", "v")
+	require.NoError(t, err)
+	_, err = c.Put(within(t, time.Minute), "k", "v")
+	require.ErrorIs(t, err, errs.PermissionDenied)
+	require.Equal(t, 2, f.count(methodAuthenticate), "a denial with a token causes no login")
+}
+
 // If the user is deleted, logins fail, and watches and keep-alives end.
 func TestLogin_FailsForADeletedUser(t *testing.T) {
 	var gone atomic.Bool

@@ -90,3 +90,9 @@ func (c *Client) logIn(ctx context.Context, refused string) error {
 func tokenRefused(err error) bool {
 	return errors.Is(err, errs.InvalidAuthToken) || errors.Is(err, errs.AuthOldRevision) || errors.Is(err, errs.UserEmpty)
 }
+
+// deniedWithout reports whether a call without a token was denied. Authentication was then enabled after the login, and
+// the member has judged the call by the client's certificate.
+func deniedWithout(token string, err error) bool {
+	return token == "" && errors.Is(err, errs.PermissionDenied)
+}
