@@ -298,6 +298,13 @@ func TestRoster_HasTheProxiesOfAPrefix(t *testing.T) {
 	got, err := c.Get(r.ctx, "proxies/10.0.0.1:1")
 	require.NoError(t, err)
 	require.Regexp(t, `^\{"Op":0,"Addr":"10.0.0.1:1","Metadata":"\{\\"name\\":\\".+\\"\}"\}$`, string(got.Kvs[0].Value))
+
+	_, err = c.Delete(r.ctx, "proxies/", client.WithPrefix())
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		got, err := c.Get(r.ctx, "proxies/", client.WithPrefix())
+		return err == nil && got.Count == 2
+	}, time.Minute, 10*time.Millisecond, "the proxies register again")
 }
 
 func TestWeb(t *testing.T) {

@@ -74,7 +74,7 @@ func (r *Roster) Run(ctx context.Context) {
 	}
 }
 
-// register keeps the key of this proxy until ctx ends, or the lease is lost.
+// register keeps the key of this proxy until ctx ends, the lease is lost, or the key is deleted.
 func (r *Roster) register(ctx context.Context) error {
 	session, err := concurrency.NewSession(ctx, r.Client, concurrency.WithTTL(r.TTL))
 	if err != nil {
@@ -93,11 +93,16 @@ func (r *Roster) register(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := r.Client.Put(ctx, r.key(), string(value), client.WithLease(session.Lease())); err != nil {
+	put, err := r.Client.Put(ctx, r.key(), string(value), client.WithLease(session.Lease()))
+	if err != nil {
 		return err
 	}
 	r.Logger.Info("registered the proxy", zap.String("key", r.key()), zap.Int("resolver-ttl", r.TTL))
+	watching, cancel := context.WithCancel(ctx)
+	defer cancel()
 	select {
+	case res := <-r.Client.Watch(watching, r.key(), client.WithRev(put.Header.Revision+1), client.WithFilterPut()):
+		return cmp.Or(res.Err(), fmt.Errorf("the key %s was deleted", r.key()))
 	case <-session.Done():
 		return fmt.Errorf("the lease of %s was lost", r.key())
 	case <-ctx.Done():
