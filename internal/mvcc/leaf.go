@@ -1,15 +1,18 @@
 package mvcc
 
 import (
+	"bytes"
 	"runtime"
 	"slices"
 	"sync/atomic"
 	"unsafe"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // A leaf keeps its keys and heads in slots, in the order of their arrival, and node.order sorts the slots. A
 // new key takes the next free slot, which no published copy of the leaf reads. So all copies share the slots,
-// and an insertion copies only the node. The methods in this file take the rank of a key, not its slot.
+// and an insertion copies only the node. A parameter i is the rank of a key, not its slot.
 
 // A leaf without a free slot is copied. The copy gets up to freeSlots free slots, with room for the new key
 // and at most freeBytes for further keys. So a leaf is copied about twice between two splits. More slots
@@ -22,16 +25,37 @@ const (
 // key returns the i-th key of a leaf. It aliases the memory of the leaf.
 func (n *node) key(i int) string { return n.keys.at(int(n.order[i])) }
 
-func (n *node) slot(i int) *unsafe.Pointer {
-	return (*unsafe.Pointer)(unsafe.Pointer(&n.heads[n.order[i]]))
+// head returns the newest version of the i-th key of a leaf.
+func (n *node) head(i int) *version { return n.headIn(int(n.order[i])) }
+
+// headIn returns the newest version of the key in a slot.
+func (n *node) headIn(slot int) *version {
+	return (*version)(atomic.LoadPointer((*unsafe.Pointer)(unsafe.Pointer(&n.heads[slot]))))
 }
 
-// head returns the newest version of the i-th key of a leaf.
-func (n *node) head(i int) *version { return (*version)(atomic.LoadPointer(n.slot(i))) }
-
-// setHead sets the newest version of the i-th key. Only the writer may call it. Readers of all
+// setHeadIn sets the newest version of the key in a slot. Only the writer may call it. Readers of all
 // trees that share the slots see the change.
-func (n *node) setHead(i int, v *version) { atomic.StorePointer(n.slot(i), unsafe.Pointer(v)) }
+func (n *node) setHeadIn(slot int, v *version) {
+	atomic.StorePointer((*unsafe.Pointer)(unsafe.Pointer(&n.heads[slot])), unsafe.Pointer(v))
+}
+
+// find returns the slot of key in a leaf. It compares key only with the keys that have its tag, which is usually
+// one. A binary search would wait for the memory of six keys in turn.
+func (n *node) find(key string) (slot int, ok bool) {
+	tag := tagOf(key)
+	for ; ; slot++ {
+		skipped := bytes.IndexByte(n.tags[slot:len(n.heads)], tag)
+		if skipped < 0 {
+			return 0, false
+		}
+		if slot += skipped; n.keys.at(slot) == key {
+			return slot, true
+		}
+	}
+}
+
+// tagOf returns a hash of key. Equal tags only make a search slower.
+func tagOf(key string) uint8 { return uint8(xxhash.Sum64String(key)) }
 
 // fetchedHeads is how many versions fetchHeads reads.
 const fetchedHeads = 16
@@ -71,7 +95,7 @@ func (n *node) insertKey(i int, key string, head *version) {
 	n.keys.push(key)
 	n.heads = append(n.heads, head)
 	copy(n.order[i+1:], n.order[i:count])
-	n.order[i] = uint8(count)
+	n.order[i], n.tags[count] = uint8(count), tagOf(key)
 }
 
 // removeKey removes the i-th key of a leaf that belongs to the writer. It does not change the live count.
@@ -82,6 +106,7 @@ func (n *node) removeKey(i int) {
 	slot := n.order[i]
 	n.keys.remove(int(slot))
 	n.heads = slices.Delete(n.heads, int(slot), int(slot)+1)
+	copy(n.tags[slot:], n.tags[slot+1:])
 	copy(n.order[i:], n.order[i+1:])
 	for j, other := range n.order[:len(n.heads)] {
 		if other > slot {
@@ -93,19 +118,21 @@ func (n *node) removeKey(i int) {
 // takeSlots replaces the slots of n with copies of those keys of from that have a rank in [begin, end). from
 // may be n itself. The new slots have room for extraKeys more keys totalling extraBytes.
 func (n *node) takeSlots(from *node, begin, end, extraKeys, extraBytes int) {
-	bytes := extraBytes
+	size := extraBytes
 	for i := begin; i < end; i++ {
-		bytes += len(from.key(i))
+		size += len(from.key(i))
 	}
 	// Grow rounds each capacity up to the size class of the allocation.
 	count := end - begin + extraKeys
-	sorted := keys{bytes: slices.Grow([]byte(nil), bytes), ends: slices.Grow([]uint32(nil), count)}
+	sorted := keys{bytes: slices.Grow([]byte(nil), size), ends: slices.Grow([]uint32(nil), count)}
 	heads := slices.Grow([]*version(nil), count)
+	var tags [fanout + 1]uint8
 	for i := begin; i < end; i++ {
+		tags[i-begin] = from.tags[from.order[i]]
 		sorted.push(from.key(i))
 		heads = append(heads, from.head(i))
 	}
-	n.keys, n.heads = sorted, heads
+	n.keys, n.heads, n.tags = sorted, heads, tags
 	for i := range heads {
 		n.order[i] = uint8(i)
 	}

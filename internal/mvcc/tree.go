@@ -27,6 +27,8 @@ type node struct {
 	kids  []*node
 	// order has the indexes of the keys and heads of a leaf, sorted by key; see leaf.go.
 	order [fanout + 1]uint8
+	// tags has the tag of the key in each slot of a leaf; see node.find.
+	tags [fanout + 1]uint8
 }
 
 func (n *node) leaf() bool { return n.kids == nil }
@@ -59,19 +61,19 @@ type tree struct {
 	revision int64
 }
 
-// place returns the leaf for key, and the index of key there.
-func (n *node) place(key string) (leaf *node, i int, ok bool) {
+// place returns the leaf for key. If the leaf has key, place also returns its slot.
+func (n *node) place(key string) (leaf *node, slot int, ok bool) {
 	for !n.leaf() {
 		n = n.kids[n.child(key)]
 	}
-	i = n.rank(key)
-	return n, i, i < n.keys.len() && n.key(i) == key
+	slot, ok = n.find(key)
+	return n, slot, ok
 }
 
 // get returns the newest version of key, or nil if there is none.
 func (t tree) get(key string) *version {
-	if leaf, i, ok := t.root.place(key); ok {
-		return leaf.head(i)
+	if leaf, slot, ok := t.root.place(key); ok {
+		return leaf.headIn(slot)
 	}
 	return nil
 }
@@ -141,8 +143,8 @@ func (w *writer) get(key string) *version { return tree{root: w.root}.get(key) }
 
 // set makes v the newest version of an existing key. It does not change the live counts.
 func (w *writer) set(key string, v *version) {
-	leaf, i, _ := w.root.place(key)
-	leaf.setHead(i, v)
+	leaf, slot, _ := w.root.place(key)
+	leaf.setHeadIn(slot, v)
 }
 
 // own returns n if it belongs to the writer. Otherwise it returns a copy that does. The copy shares the
@@ -264,8 +266,8 @@ func (w *writer) remove(key string) {
 // only one. A child is merged into its left neighbour if together they fill at most half a node.
 func (w *writer) removeFrom(n *node, key string) {
 	if n.leaf() {
-		if _, i, ok := n.place(key); ok {
-			n.removeKey(i)
+		if _, ok := n.find(key); ok {
+			n.removeKey(n.rank(key))
 		}
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"slices"
 	"sort"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -33,6 +34,8 @@ func check(t *testing.T, tr tree) {
 			require.Equal(t, len(n.heads), n.keys.len())
 			for i := range n.heads {
 				require.GreaterOrEqual(t, n.key(i), lo)
+				slot, ok := n.find(n.key(i))
+				require.True(t, ok && slot == int(n.order[i]), "find(%q)", n.key(i))
 				if i > 0 {
 					require.Greater(t, n.key(i), n.key(i-1))
 				}
@@ -252,5 +255,25 @@ func TestBuilder_MakesTheSameTreeAsInsertions(t *testing.T) {
 			}
 		}
 		check(t, built.publish(4))
+	}
+}
+
+// BenchmarkTree_Get looks up random keys of a tree that is much larger than the caches of a processor.
+func BenchmarkTree_Get(b *testing.B) {
+	const count = 1 << 20
+	name := func(buf []byte, i uint64) []byte {
+		return strconv.AppendUint(append(buf[:0], "/registry/pods/default/"...), i%count*0x9e3779b97f4a7c15, 16)
+	}
+	w := newWriter()
+	var buf []byte
+	for i := range uint64(count) {
+		buf = name(buf, i)
+		w.insert(view(buf), made(1))
+	}
+	tr, r := w.publish(1), rand.New(rand.NewPCG(1, 1))
+	for b.Loop() {
+		if buf = name(buf, r.Uint64()); !tr.get(view(buf)).live() {
+			b.Fatal("a key is missing")
+		}
 	}
 }

@@ -161,10 +161,10 @@ func (u *Update) Exists(key []byte) (lease int64, ok bool) {
 func (u *Update) Put(key, val []byte, lease int64) {
 	rev := store.Revision{Main: u.revision + 1, Sub: u.sub}
 	w := u.keyspace.writer
-	leaf, i, known := w.root.place(view(key))
+	leaf, slot, known := w.root.place(view(key))
 	var old *version
 	if known {
-		old = leaf.head(i)
+		old = leaf.headIn(slot)
 	}
 	create, count := rev.Main, int64(1)
 	var was int64 // the lease before
@@ -179,7 +179,7 @@ func (u *Update) Put(key, val []byte, lease int64) {
 	u.inUse += recordBytes(view(key), v)
 	u.hang(view(key), v, old)
 	if known {
-		leaf.setHead(i, v)
+		leaf.setHeadIn(slot, v)
 	} else {
 		w.insert(view(key), v)
 	}
