@@ -155,6 +155,9 @@ func TestRestore_RaisesTheRevision(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, ok)
 	require.EqualValues(t, 1043, compacted)
+	marker, err := mvcc.Marker(s)
+	require.NoError(t, err)
+	require.EqualValues(t, 1043, marker, "as after upstream's restore")
 
 	again := restored(t, saved(t, s), Options{})
 	a, _, err = again.Applied()

@@ -49,6 +49,9 @@ func (f *File) Restore(to *store.Store, o Options) (store.Applied, error) {
 		if o.MarkCompacted {
 			r.compacted = r.applied.Revision
 		}
+		if o.MarkCompacted && o.BumpRevision > 0 {
+			r.marker = r.applied.Revision // so the hashes equal those of a member that upstream's etcdutl has restored
+		}
 		// The new cluster has no version yet. The store counts as the state after the first entries
 		// of its log, which add the members.
 		r.members = member.View{Members: o.Members, Alarms: r.members.Alarms}

@@ -9,7 +9,7 @@ import (
 
 // Upstream's restore with --bump-revision writes an empty record at the new revision, the marker. Upstream takes
 // it for a version of the key "": no read returns it, no compaction removes it, and every hash includes it.
-// A store that was converted or restored from such a database keeps the marker's revision, so that its hashes are the same.
+// A store that was restored in the same way, or made from such a database, keeps the marker's revision. So its hashes are the same.
 
 // markerMeta is the name of the store's record of that revision, which has 8 bytes, big-endian.
 const markerMeta = "marker"
