@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/electionpb"
@@ -230,4 +231,32 @@ func outliving() int {
 		}
 	}
 	return n
+}
+
+// A waiting call fails while the quorum is lost. Its key must not own the lock later.
+func TestLock_LeavesTheQueueWhenTheQuorumIsBack(t *testing.T) {
+	t.Parallel()
+	configs := clusterOf(t, 2)
+	members := startAll(t, configs)
+	conn := dial(t, members[0])
+	_, err := invoke[lockpb.LockResponse](t, conn, "/v3lockpb.Lock/Lock", &lockpb.LockRequest{Name: []byte("l"), Lease: grant(t, conn, 3600)})
+	require.NoError(t, err)
+	queued := func(n int64) func() bool {
+		return func() bool {
+			r, err := call[etcdserverpb.RangeResponse](t, conn, "KV/Range", &etcdserverpb.RangeRequest{Key: []byte("l/"), RangeEnd: []byte("l0")})
+			return err == nil && r.Count == n
+		}
+	}
+	waiter, failed := &lockpb.LockRequest{Name: []byte("l"), Lease: grant(t, conn, 3600)}, make(chan error, 1)
+	go func() {
+		failed <- conn.Invoke(metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true"), "/v3lockpb.Lock/Lock", waiter, &lockpb.LockResponse{})
+	}()
+	require.Eventually(t, queued(2), time.Minute, 10*time.Millisecond)
+
+	require.NoError(t, members[1].Close())
+	require.Equal(t, codes.Unavailable, status.Code(<-failed))
+	// Proposals end in order, so the first deletion has timed out when this write has.
+	require.Equal(t, codes.Unavailable, status.Code(put(t, conn, "k", 1)))
+	start(t, configs[1])
+	require.Eventually(t, queued(1), time.Minute, 10*time.Millisecond)
 }

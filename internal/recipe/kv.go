@@ -330,7 +330,7 @@ const leaveTimeout = 5 * time.Second
 //   - If another call with the same lease has written the key since, it stays.
 //   - If another call had written it before, it stays if it is the oldest: that call may
 //     hold the lock already.
-//   - If the deletion fails, the key is deleted when its lease ends.
+//   - If the deletion fails, a Leaver may repeat it. Otherwise the key is deleted when its lease ends.
 func leave(ctx context.Context, kv KV, at *place) {
 	if at.held {
 		return

@@ -33,10 +33,6 @@ func (s *Service) newLocalKV(stream *rpc.Stream) localKV {
 	return localKV{s, s.access.LastingCredentialOf(stream)}
 }
 
-// Leaving implements recipe.Leaver. The returned KV needs no valid token, but has only the
-// present permissions of the call's user.
-func (k localKV) Leaving() recipe.KV { return localKV{k.s, k.who.WithoutToken()} }
-
 // Range implements recipe.KV.
 func (k localKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
 	if err := checkRange(r); err != nil {

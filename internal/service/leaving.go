@@ -1,0 +1,59 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/recipe"
+)
+
+// leavingKV deletes the key of a Lock or Campaign call that has failed. Such a call often fails because the quorum is
+// lost, and the deletion then fails too. The key would later own the lock for as long as its lease is renewed. So the
+// deletion is repeated in the background.
+type leavingKV struct{ localKV }
+
+// Leaving implements recipe.Leaver. The returned KV needs no valid token, but has only the
+// present permissions of the call's user.
+func (k localKV) Leaving() recipe.KV { return leavingKV{localKV{k.s, k.who.WithoutToken()}} }
+
+// Txn implements recipe.KV. The transaction must be safe to repeat.
+func (k leavingKV) Txn(ctx context.Context, r *etcdserverpb.TxnRequest) (*etcdserverpb.TxnResponse, error) {
+	res, err := k.localKV.Txn(ctx, r)
+	if transient(err) {
+		k.s.waits.Go(func() { k.routineRepeat(r) })
+	}
+	return res, err
+}
+
+// Each repetition follows a pause, and has a timeout.
+const (
+	leavePause   = time.Second
+	leaveTimeout = 5 * time.Second
+)
+
+// routineRepeat repeats a transaction until it is applied or refused, or the service is closed.
+func (k leavingKV) routineRepeat(r *etcdserverpb.TxnRequest) {
+	for {
+		select {
+		case <-time.After(leavePause):
+		case <-k.s.stop:
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+		_, err := k.localKV.Txn(ctx, r)
+		cancel()
+		if !transient(err) {
+			return
+		}
+	}
+}
+
+// transient reports whether a request has failed for lack of a leader or of a quorum.
+func transient(err error) bool {
+	return err != nil && (errors.Is(err, context.DeadlineExceeded) || status.Code(toStatus(err)) == codes.Unavailable)
+}
