@@ -93,6 +93,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		Unbounded:      pbwire.TouchesMany,
 		Rest:           func(resume func()) { time.AfterFunc(restSpan, resume) },
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),
+		LongPause:      c.ElectionTimeout,
 		RequestTicks:   int64((requestTimeout + 2*c.ElectionTimeout) / c.HeartbeatInterval),
 		RetryTicks:     int64(max(readRetry/c.HeartbeatInterval, 1)),
 		Logger:         m.logger.Named("replica"),

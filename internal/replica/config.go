@@ -51,6 +51,9 @@ type Config struct {
 	// SlowAppend is how long an append may take before a leader transfers its leadership; 0
 	// disables that.
 	SlowAppend time.Duration
+	// LongPause is how long the loop must not have run before its connections and its leader are in doubt; see pause.go. It
+	// must be longer than a tick. 0 disables that.
+	LongPause time.Duration
 	// RequestTicks is the timeout of a proposal or a read. RetryTicks is the timeout of one
 	// round of read barriers.
 	RequestTicks, RetryTicks int64

@@ -38,6 +38,7 @@ type Core struct {
 	forwarded forwarded
 	offerAt   bool // held and relayed may be proposed again
 	away      away
+	pause     pause
 	tenure    tenure // of the current term
 	orphans   tenure // of a leader that has failed, until its proposals are answered
 	ledSince  int64  // tick at which the present leader was first seen in its term
@@ -177,6 +178,7 @@ func (r *Core) work() (bool, error) {
 
 // step processes the batch from the inbox.
 func (r *Core) step() error {
+	r.notePause()
 	if r.in.broken != nil {
 		return r.in.broken
 	}

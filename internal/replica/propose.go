@@ -33,7 +33,7 @@ func (r *Core) propose() {
 // offered again until it times out.
 func (r *Core) offer(proposals []proposal) {
 	proposals = r.dropOutdated(proposals)
-	if len(proposals) > 0 && r.leaderAway() {
+	if len(proposals) > 0 && (r.leaderAway() || r.justResumed()) {
 		r.held = append([]proposal(nil), proposals...)
 		return
 	}
