@@ -31,8 +31,8 @@ func (m *Member) routineVersion() {
 }
 
 // decideVersion, on the leader, sets the cluster version to the lowest version of any member. An existing
-// version changes only if all members have answered, and is lowered only to the target of a downgrade. The
-// downgrade ends once both the cluster version and the lowest member version equal that target.
+// version changes only if all members have answered, and is lowered only to the target of a downgrade. A
+// downgrade ends when all members run its target, so only a leader of that version ends it.
 func (m *Member) decideVersion(ctx context.Context) {
 	if !m.service.Leads() {
 		return
@@ -40,12 +40,6 @@ func (m *Member) decideVersion(ctx context.Context) {
 	members := m.state.View().Members
 	decided, known := version.Parse(members.Version)
 	lowest, all := m.lowestVersion(ctx)
-	if target, ok := version.Parse(members.Downgrade); ok && all && lowest == target && decided == target {
-		if err := m.service.EndDowngrade(ctx); err != nil {
-			m.logger.Warn("failed to record end of downgrade", zap.Error(err))
-		}
-		return
-	}
 	switch {
 	case !all && known:
 		return

@@ -64,11 +64,6 @@ func (s *Service) SetClusterVersion(ctx context.Context, v version.Number) error
 	return s.proposeAndWait(ctx, &etcdserverpb.InternalRaftRequest{ClusterVersionSet: &etcdserverpb.ClusterVersionSetRequest{Ver: v.String()}})
 }
 
-// EndDowngrade cancels a downgrade, or records its end.
-func (s *Service) EndDowngrade(ctx context.Context) error {
-	return s.setDowngrade(ctx, &etcdserverpb.DowngradeInfoSetRequest{})
-}
-
 // Leads reports whether this member is the leader.
 func (s *Service) Leads() bool { return s.c.Replica.Status().Leader == s.c.MemberID }
 

@@ -32,10 +32,38 @@ func TestMove_ThereAndBack(t *testing.T) {
 
 	c.move(1, ours)
 	c.move(2, ours)
+	c.moveBack()
+	c.rolling()
+}
+
+// moveBack moves all members to upstream's etcd. For 3.6 it enables a downgrade, which must last until the last member
+// has moved.
+func (c *cluster) moveBack() {
+	c.t.Helper()
+	downgrades := strings.HasPrefix(c.version, "3.6")
+	last := len(c.members) - 1
+	if downgrades {
+		c.downgrade(last)
+	}
 	for i := range c.members {
+		if downgrades && i == last {
+			c.lead(last)
+			time.Sleep(5 * time.Second) // the leader checks the versions every four seconds
+			status, err := c.clients[last].Status(c.t.Context(), c.members[last].Address())
+			require.NoError(c.t, err)
+			require.True(c.t, status.DowngradeInfo.GetEnabled())
+		}
 		c.move(i, upstream)
 	}
-	c.rolling()
+}
+
+// downgrade enables a downgrade to 3.6 at a member. It is refused until the cluster has the version 3.7.
+func (c *cluster) downgrade(i int) {
+	c.t.Helper()
+	require.Eventually(c.t, func() bool {
+		_, err := c.clients[i].DowngradeEnable(c.t.Context(), "3.6")
+		return err == nil
+	}, patience, 100*time.Millisecond)
 }
 
 // move replaces the program of a member, and compares the members after some work.
