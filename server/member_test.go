@@ -468,3 +468,11 @@ func TestRangeStream(t *testing.T) {
 	_, _, _, err = stream(&etcdserverpb.RangeRequest{Key: []byte("k"), Revision: 1 << 40})
 	require.Equal(t, codes.OutOfRange, status.Code(err))
 }
+
+func TestStart_NamesTheLogThatWALDirMisses(t *testing.T) {
+	c := testConfig(t)
+	require.NoError(t, start(t, c).Close())
+	c.WALDir = t.TempDir()
+	_, err := Start(t.Context(), c, zap.NewNop())
+	require.ErrorContains(t, err, "a log lies in "+c.DataDir+"/member/wal: move its files, or start without --wal-dir")
+}

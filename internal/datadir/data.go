@@ -187,6 +187,11 @@ func (d *Data) openLog(o *Options) error {
 			if last := d.directory.markedLog(); last != "" && last != o.Log {
 				return fmt.Errorf("%s: there is a store but no log; at the last start the log lay in %s: is --wal-dir right? %w", o.Log, last, err)
 			}
+			if usual := d.directory.file(logDir); usual != o.Log {
+				if ok, _ := wal.Exists(d.directory.fs, usual); ok {
+					return fmt.Errorf("%s: there is a store but no log; a log lies in %s: move its files, or start without --wal-dir: %w", o.Log, usual, err)
+				}
+			}
 			return fmt.Errorf("%s: there is a store but no log: the member's votes are gone: %w", o.Log, err)
 		}
 		return err
