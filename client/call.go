@@ -184,7 +184,7 @@ func (c *Client) repeat(ctx context.Context, m method, attempt func(token string
 		switch {
 		case err == nil:
 			return nil
-		case m != methodAuthenticate && (tokenRefused(err) || deniedWithout(token, err)) && c.auth.renewable() && logins < maxLogins:
+		case m != methodAuthenticate && needsLogin(token, err) && c.auth.renewable() && logins < maxLogins:
 			logins++
 			if failed := c.logIn(ctx, token); failed != nil {
 				return failed

@@ -149,7 +149,7 @@ func (k *keeper) routineKeep(c *Client) {
 		case errors.Is(err, ErrClosed):
 			k.halt()
 			continue
-		case tokenRefused(err) && c.auth.renewable() && logins < maxLogins:
+		case needsLogin(token, err) && c.auth.renewable() && logins < maxLogins:
 			logins++
 			k.meanwhile(func() {
 				ctx, cancel := context.WithTimeout(context.Background(), c.config.DialTimeout)

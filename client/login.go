@@ -91,8 +91,8 @@ func tokenRefused(err error) bool {
 	return errors.Is(err, errs.InvalidAuthToken) || errors.Is(err, errs.AuthOldRevision) || errors.Is(err, errs.UserEmpty)
 }
 
-// deniedWithout reports whether a call without a token was denied. Authentication was then enabled after the login, and
-// the member has judged the call by the client's certificate.
-func deniedWithout(token string, err error) bool {
-	return token == "" && errors.Is(err, errs.PermissionDenied)
+// needsLogin reports whether a login may help a call that had token. If a call without a token was denied, authentication
+// was enabled after the last login, and the member has judged the call by the client's certificate.
+func needsLogin(token string, err error) bool {
+	return tokenRefused(err) || token == "" && errors.Is(err, errs.PermissionDenied)
 }

@@ -157,7 +157,7 @@ func (s *watchStream) routineWatch() {
 		switch {
 		case s.ctx.Err() != nil:
 			return
-		case tokenRefused(err) && s.c.auth.renewable() && logins < maxLogins:
+		case needsLogin(token, err) && s.c.auth.renewable() && logins < maxLogins:
 			logins++
 			switch err = s.c.logIn(s.ctx, token); {
 			case err == nil && !taken:

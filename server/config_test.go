@@ -64,6 +64,7 @@ func TestConfig_Refusals(t *testing.T) {
 		{args: []string{"--auth-token-type=jwt"}, env: []string{"ETCD_AUTH_TOKEN=simple"}, want: "--auth-token-type and --auth-token are two spellings"},
 		{args: []string{"--auth-token-type=jwt", "--auth-jwt-pub-key=a.pub"}, want: "--auth-jwt-sign-method is needed"},
 		{args: []string{"--auth-jwt-pub-key=a.pub"}, want: "need --auth-token-type jwt"},
+		{args: []string{"--auto-tls", "--listen-client-urls=http://127.0.0.1:1,https://127.0.0.1:1", "--listen-client-http-urls=https://127.0.0.1:1", "--advertise-client-urls=http://127.0.0.1:1"}, want: "must have the same schemes in both lists"},
 		{args: []string{"--peer-auto-tls", "--peer-client-cert-auth", "--listen-peer-urls=https://127.0.0.1:1"}, want: "no member would accept a self-signed certificate"},
 		{args: []string{"--bcrypt-cost=3"}, want: "--bcrypt-cost=3: must be from 4 to 31"},
 		{args: []string{"--bcrypt-cost=32"}, want: "--bcrypt-cost=32: must be from 4 to 31"},

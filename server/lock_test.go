@@ -235,7 +235,6 @@ func outliving() int {
 
 // A waiting call fails while the quorum is lost. Its key must not own the lock later.
 func TestLock_LeavesTheQueueWhenTheQuorumIsBack(t *testing.T) {
-	t.Parallel()
 	configs := clusterOf(t, 2)
 	members := startAll(t, configs)
 	conn := dial(t, members[0])

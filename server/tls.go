@@ -53,6 +53,11 @@ func (v *validator) checkTLS() {
 	if noPeerPair && v.PeerAutoTLS && slices.ContainsFunc(v.ListenPeerURLs, secure) {
 		v.refuse("no member would accept a self-signed certificate beside --peer-client-cert-auth or --peer-trusted-ca-file", "peer-auto-tls")
 	}
+	for _, u := range v.ListenClientHTTPURLs {
+		if shared(v.ListenClientURLs, u) && servesBoth(v.ListenClientURLs, u) != servesBoth(v.ListenClientHTTPURLs, u) {
+			v.refuse(u.Host+" is also in --listen-client-urls, so it must have the same schemes in both lists", "listen-client-http-urls")
+		}
+	}
 	if err := v.clientAllow().Validate(); err != nil {
 		v.refuse(err.Error(), "client-cert-allowed-hostname", "client-transport-security.allowed-cn")
 	}

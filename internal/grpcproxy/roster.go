@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 	"etcd.alt/client/concurrency"
@@ -74,7 +76,7 @@ func (r *Roster) Run(ctx context.Context) {
 	}
 }
 
-// register keeps the key of this proxy until ctx ends, the lease is lost, or the key is deleted.
+// register keeps the key of this proxy until ctx ends, or the lease is lost. If a client deletes the key, register puts it again.
 func (r *Roster) register(ctx context.Context) error {
 	session, err := concurrency.NewSession(ctx, r.Client, concurrency.WithTTL(r.TTL))
 	if err != nil {
@@ -93,20 +95,31 @@ func (r *Roster) register(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	put, err := r.Client.Put(ctx, r.key(), string(value), client.WithLease(session.Lease()))
-	if err != nil {
-		return err
+	for {
+		put, err := r.Client.Put(ctx, r.key(), string(value), client.WithLease(session.Lease()))
+		if err != nil {
+			return err
+		}
+		r.Logger.Info("registered the proxy", zap.String("key", r.key()), zap.Int("resolver-ttl", r.TTL))
+		if err := r.awaitDeletion(ctx, session, put.Header.Revision); err != nil {
+			return err
+		}
 	}
-	r.Logger.Info("registered the proxy", zap.String("key", r.key()), zap.Int("resolver-ttl", r.TTL))
+}
+
+// awaitDeletion returns nil when the key of this proxy may have been deleted after a revision. It returns an error
+// if ctx or the session ends first.
+func (r *Roster) awaitDeletion(ctx context.Context, session *concurrency.Session, revision int64) error {
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
 	select {
-	case res := <-r.Client.Watch(watching, r.key(), client.WithRev(put.Header.Revision+1), client.WithFilterPut()):
-		return cmp.Or(res.Err(), fmt.Errorf("the key %s was deleted", r.key()))
+	case res := <-r.Client.Watch(watching, r.key(), client.WithRev(revision+1), client.WithFilterPut()):
+		if errors.Is(res.Err(), errs.Compacted) {
+			return nil
+		}
+		return cmp.Or(res.Err(), ctx.Err())
 	case <-session.Done():
 		return fmt.Errorf("the lease of %s was lost", r.key())
-	case <-ctx.Done():
-		return nil
 	}
 }
 

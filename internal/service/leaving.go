@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/recipe"
 )
@@ -53,7 +54,7 @@ func (k leavingKV) routineRepeat(r *etcdserverpb.TxnRequest) {
 	}
 }
 
-// transient reports whether a request has failed for lack of a leader or of a quorum.
+// transient reports whether a request has failed for lack of a leader or of a quorum, or because this member lags.
 func transient(err error) bool {
-	return err != nil && (errors.Is(err, context.DeadlineExceeded) || status.Code(toStatus(err)) == codes.Unavailable)
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errs.TooManyRequests) || err != nil && status.Code(toStatus(err)) == codes.Unavailable
 }
