@@ -48,8 +48,8 @@ func (d *directory) refuseUpstream() error {
 			"move %[5]s/ away to go on with the data of this program, or move the others away to go on with upstream etcd",
 			d.path, currentFile, storePrefix, releasedLog, homeDir)
 	case foreign || store:
-		return fmt.Errorf("--data-dir %s holds data of upstream etcd (%s/), which this version cannot convert, and none of this program: "+
-			"move %[2]s/ away to begin a new member here", d.path, homeDir)
+		return fmt.Errorf("--data-dir %s holds data of upstream etcd (%s/), and none of this program: "+
+			"use upstream's tools on it, or convert it with etcdutl migrate --data-dir %[1]s", d.path, homeDir)
 	}
 	if d.inside {
 		return nil
@@ -60,7 +60,7 @@ func (d *directory) refuseUpstream() error {
 	if own, err := wal.Exists(d.fs, d.log); err != nil || own {
 		return wrap(err)
 	}
-	return fmt.Errorf("--wal-dir %s holds a log of upstream etcd, which this version cannot convert: move it away, or name another directory", d.log)
+	return fmt.Errorf("--wal-dir %s holds a log of upstream etcd: to convert it, move its files to %s/%s in --data-dir, and start without --wal-dir", d.log, homeDir, logDir)
 }
 
 // upstreamLog reports whether dir has a file of upstream's log.
