@@ -54,16 +54,20 @@ const lookInterval = 250 * time.Millisecond
 const flushLooks = 4
 
 // routineLook measures the free disk space. While space is low, it flushes the store regularly:
-// only after a flush can compactions free space and old log segments be deleted.
+// only after a flush can compactions free space and old log segments be deleted. It also checks the quota after writes beyond it.
 func (m *Member) routineLook() {
 	t := time.NewTicker(lookInterval)
 	defer t.Stop()
-	var rewritten uint64
+	var rewritten, overQuota uint64
 	for looks := 0; ; looks++ {
 		select {
 		case <-t.C:
 			m.look()
 			m.space.KeepReserve()
+			if n := m.state.View().OverQuota; n != overQuota {
+				overQuota = n
+				m.service.CheckQuota()
+			}
 			if s := m.state.Data.Store(); m.space.Low() && looks%flushLooks == 0 && !s.MayStall() {
 				if err := s.StartFlush(); err != nil && !errors.Is(err, store.ErrReplaced) {
 					m.fail(err)

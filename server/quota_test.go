@@ -106,6 +106,19 @@ func TestQuota(t *testing.T) {
 	require.NoError(t, put(t, conn, "k", 1))
 }
 
+func TestQuota_OfAMemberWithoutClients(t *testing.T) {
+	t.Parallel()
+	configs := steadyClusterOf(t, 2)
+	configs[1].QuotaBytes = 1 << 20
+	members := startAll(t, configs)
+	conn := dial(t, members[0])
+	for range 2 {
+		require.NoError(t, put(t, conn, "k", 600<<10))
+	}
+	require.Equal(t, members[1].state.Data.Identity.MemberID, raised(t, conn)[0].MemberID)
+	require.ErrorContains(t, put(t, conn, "k", 1), noSpace)
+}
+
 func TestNegativeQuota_MeansNoQuota(t *testing.T) {
 	c := testConfig(t)
 	c.QuotaBytes = -1

@@ -25,6 +25,8 @@ type View struct {
 	Leases  *lease.View
 	Members *member.View
 	Auth    *auth.View
+	// OverQuota counts the writes that were applied although they exceeded the quota. It differs between members.
+	OverQuota uint64
 }
 
 // Result is the result of a request.
@@ -76,6 +78,8 @@ type Machine struct {
 
 	sweeps []sweep // compactions with a sweep that a caller may wait for
 	tally  Tally
+
+	overQuota uint64 // see View.OverQuota
 }
 
 // Options has the settings that a Machine needs.
@@ -262,7 +266,7 @@ func (m *Machine) publish(applied uint64) []lease.Change {
 	if before := m.view.Load(); m.options.OnAuthChange != nil && (before == nil || before.Auth != users) {
 		m.options.OnAuthChange(users)
 	}
-	m.view.Store(&View{Applied: applied, Keys: m.keys.Publish(), Leases: leases, Members: m.members, Auth: users})
+	m.view.Store(&View{Applied: applied, Keys: m.keys.Publish(), Leases: leases, Members: m.members, Auth: users, OverQuota: m.overQuota})
 	return changes
 }
 
@@ -377,17 +381,17 @@ func (m *Machine) apply(r *etcdserverpb.InternalRaftRequest, e *raftpb.Entry, ro
 		return m.readRange(r.Range, room, res)
 	case r.Put != nil:
 		over := m.over(CostOfPut(r.Put))
-		return unlessOver(over, m.put(r.Put, room, res))
+		return m.unlessOver(over, m.put(r.Put, room, res))
 	case r.DeleteRange != nil:
 		return m.deleteRange(r.DeleteRange, room, res)
 	case r.Txn != nil:
 		over := m.over(CostOfTxn(r.Txn))
-		return unlessOver(over, m.txn(r.Txn, room, res))
+		return m.unlessOver(over, m.txn(r.Txn, room, res))
 	case r.Compaction != nil:
 		return m.compact(r.Compaction, room != nil, res)
 	case r.LeaseGrant != nil:
 		over := m.over(CostOfGrant)
-		return unlessOver(over, m.grant(r.LeaseGrant, res))
+		return m.unlessOver(over, m.grant(r.LeaseGrant, res))
 	case r.LeaseRevoke != nil:
 		return m.revoke(r.LeaseRevoke)
 	case r.LeaseCheckpoint != nil:

@@ -70,15 +70,16 @@ func (q Quota) Exceeded(inUse, cost int64) bool {
 
 // over reports whether a request of this cost exceeds the quota. The request is applied
 // nevertheless, because quotas may differ between members. unlessOver then answers it with
-// errs.NoSpace, and the member that gets this error raises the alarm.
+// errs.NoSpace, and the member raises the alarm.
 func (m *Machine) over(cost int64) bool { return m.options.Quota.Exceeded(m.keys.InUse(), cost) }
 
 // ErrOverQuota wraps errs.NoSpace, which is the error that a client gets. It means that this
 // member's own quota is exceeded, not that an alarm is raised.
 var ErrOverQuota = fmt.Errorf("%w", errs.NoSpace)
 
-func unlessOver(over bool, err error) error {
+func (m *Machine) unlessOver(over bool, err error) error {
 	if err == nil && over {
+		m.overQuota++
 		return ErrOverQuota
 	}
 	return err

@@ -67,6 +67,15 @@ func (s *Service) hasRoom(cost, copied int64) bool {
 	return cost == 0 || s.c.Space.Admit(cost+copied)
 }
 
+// CheckQuota raises the alarm NOSPACE if the data has filled this member's quota, and no member has that alarm. It
+// is for writes that other members have admitted, whose quotas may be larger. It does not block.
+func (s *Service) CheckQuota() {
+	if v := s.c.Machine.View(); s.c.Quota.Exceeded(v.Keys.InUse, 1) && !v.Members.Alarmed(etcdserverpb.AlarmType_NOSPACE) {
+		s.raiseNoSpace(1)
+		s.Kick()
+	}
+}
+
 // raiseNoSpace proposes the alarm NOSPACE of this member, unless the alarm is already raised or its
 // proposal is pending. It does not wait for the result.
 //
