@@ -45,10 +45,10 @@ func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Co
 	}
 }
 
-// recipeError returns the error of a call of Lock or Election. If the member stops, has no leader or no quorum, the error is
+// recipeError returns the error of a call of Lock or Election. If the member stops or has no leader, the error is
 // Unavailable, so that clients repeat the call at another member. All others are Unknown; see access.UnknownError.
 func recipeError(err error) error {
-	if errors.Is(err, errs.Stopped) || errors.Is(err, errs.NoLeader) || errors.Is(err, errs.Timeout) {
+	if errors.Is(err, errs.Stopped) || errors.Is(err, errs.NoLeader) {
 		return toStatus(err)
 	}
 	return access.UnknownError(err)

@@ -122,7 +122,7 @@ func TestOpen_RefusesDataOfUpstream(t *testing.T) {
 	upstream(fs)
 	_, err := start(fs, "")
 	require.ErrorContains(t, err, "holds data of upstream etcd (member/)")
-	require.ErrorContains(t, err, "move member/ away")
+	require.ErrorContains(t, err, "etcdutl migrate --data-dir data")
 
 	fs = released(t, "stopped")
 	upstream(fs)
