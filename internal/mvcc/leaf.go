@@ -29,14 +29,14 @@ func (n *node) key(i int) string { return n.keys.at(int(n.order[i])) }
 func (n *node) head(i int) *version { return n.headIn(int(n.order[i])) }
 
 // headIn returns the newest version of the key in a slot.
-func (n *node) headIn(slot int) *version {
-	return (*version)(atomic.LoadPointer((*unsafe.Pointer)(unsafe.Pointer(&n.heads[slot]))))
-}
+func (n *node) headIn(slot int) *version { return (*version)(atomic.LoadPointer(n.cell(slot))) }
 
 // setHeadIn sets the newest version of the key in a slot. Only the writer may call it. Readers of all
 // trees that share the slots see the change.
-func (n *node) setHeadIn(slot int, v *version) {
-	atomic.StorePointer((*unsafe.Pointer)(unsafe.Pointer(&n.heads[slot])), unsafe.Pointer(v))
+func (n *node) setHeadIn(slot int, v *version) { atomic.StorePointer(n.cell(slot), unsafe.Pointer(v)) }
+
+func (n *node) cell(slot int) *unsafe.Pointer {
+	return (*unsafe.Pointer)(unsafe.Pointer(&n.heads[slot]))
 }
 
 // find returns the slot of key in a leaf. It compares key only with the keys that have its tag, which is usually

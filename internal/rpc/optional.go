@@ -34,7 +34,7 @@ func (s *Server) upgrade(nc net.Conn, br *bufio.Reader, config *tls.Config) net.
 	return secure
 }
 
-// rewound is a connection whose first bytes have been read already.
+// rewound is a connection that first returns the bytes that upgrade has read from it.
 type rewound struct {
 	net.Conn
 	ahead []byte

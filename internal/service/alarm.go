@@ -68,7 +68,7 @@ func (s *Service) hasRoom(cost, copied int64) bool {
 }
 
 // CheckQuota raises the alarm NOSPACE if the data has filled this member's quota, and no member has that alarm. It
-// is for writes that other members have admitted, whose quotas may be larger. It does not block.
+// is for writes that other members have admitted under a larger quota. It does not block.
 func (s *Service) CheckQuota() {
 	if v := s.c.Machine.View(); s.c.Quota.Exceeded(v.Keys.InUse, 1) && !v.Members.Alarmed(etcdserverpb.AlarmType_NOSPACE) {
 		s.raiseNoSpace(1)
