@@ -46,10 +46,13 @@ func TestReader_ReadsBlocksOfAnySize(t *testing.T) {
 	active := r.log.writing.active
 	require.Greater(t, len(active.entries), 4)
 	active.entries = []entry{active.entries[0], active.entries[4]}
+	require.NoError(t, r.log.Seal())
+	at := len(r.log.mu.now.parts) - 1
+	r.append(1) // Open indexes the newest segment anew
+	require.NoError(t, r.log.Flush())
 	require.NoError(t, r.log.Close(true))
 	r.open()
-	parts := r.log.mu.now.parts
-	require.Len(t, parts[len(parts)-1].entries, 2)
+	require.Len(t, r.log.mu.now.parts[at].entries, 2)
 	r.check()
 	require.NoError(t, r.log.Close(true))
 }

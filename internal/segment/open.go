@@ -129,6 +129,11 @@ func (o *opener) arrange() error {
 		if !ok || needed.Main < p.from {
 			needed = Revision{} // the whole segment is garbage
 		}
+		if p.to == 0 && p.index != 0 { // a crash may have left this segment open
+			if err := p.checkFooter(needed); err != nil {
+				return err
+			}
+		}
 		if needed.Compare(p.last) > 0 {
 			return p.damaged(fmt.Errorf("it ends at the record %v, and %v is missing", p.last, needed))
 		}
@@ -202,6 +207,28 @@ func (p *part) recognize() error {
 	}
 	_, err = p.scan(size, nil)
 	return err
+}
+
+// checkFooter compares the footer with the records, and ignores it if they differ. An open segment ends with a value, or
+// with a part of one, and a client can give a value the form of a footer.
+//
+// If the records end before the needed one, the segment is damaged. The footer then stays, because its index finds the intact records.
+func (p *part) checkFooter(needed Revision) error {
+	info, err := p.reads.Stat()
+	if err != nil {
+		return err
+	}
+	scanned := part{file: p.file}
+	if _, err := scanned.scan(info.Size(), nil); err != nil || needed.Compare(scanned.last) > 0 {
+		return err
+	}
+	if scanned.end != p.end || !slices.Equal(scanned.entries, p.entries) {
+		p.entries, p.end, p.index = scanned.entries, scanned.end, 0
+	}
+	if p.index != p.end { // a footer behind the beginning of a torn record may be a part of its value
+		p.last = scanned.last
+	}
+	return nil
 }
 
 // scanBytes is how many bytes a scan reads at once, unless a record is larger.
