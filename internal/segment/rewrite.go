@@ -25,8 +25,13 @@ const patience = 4
 
 // sparsest returns the window of segments whose replacement gains most. A replacement must save more than it writes,
 // and write at most room bytes. ok is false if no window qualifies. If there is more garbage than needed data, sparsest
-// halves the price, from patience down to 1, until it finds a window.
-func sparsest(parts []part, full, room int64) (best window, ok bool) {
+// halves the price, from patience down to 1, until it finds a window. With more segments than files, one file fewer
+// is worth a full segment.
+func sparsest(parts []part, files int, full, room int64) (best window, ok bool) {
+	perFile := full / fileShare
+	if len(parts) > files {
+		perFile = full
+	}
 	var live, garbage int64
 	for i := range parts {
 		l := parts[i].needed()
@@ -34,16 +39,17 @@ func sparsest(parts []part, full, room int64) (best window, ok bool) {
 		garbage += parts[i].end - headerBytes - l
 	}
 	for price := int64(patience); ; price /= 2 {
-		if best, ok = sparsestFor(parts, full, room, price); ok || price == 1 || garbage <= live {
+		if best, ok = sparsestFor(parts, full, room, price, perFile); ok || price == 1 || garbage <= live {
 			return best, ok
 		}
 	}
 }
 
-// sparsestFor is sparsest with a price, in bytes of garbage, for each byte that is written again.
-func sparsestFor(parts []part, full, room, price int64) (best window, ok bool) {
+// sparsestFor is sparsest with a price, in bytes of garbage, for each byte that is written again. perFile is the gain of
+// having one file fewer.
+func sparsestFor(parts []part, full, room, price, perFile int64) (best window, ok bool) {
 	for i := range parts {
-		w := window{first: i, gain: -full / fileShare}
+		w := window{first: i, gain: -perFile}
 		for j := i; j < len(parts); j++ {
 			p := &parts[j]
 			if p.last.Main-parts[i].from > Span {
@@ -52,7 +58,7 @@ func sparsestFor(parts []part, full, room, price int64) (best window, ok bool) {
 			live := p.needed()
 			w.count++
 			w.live += live
-			w.gain += (p.end-headerBytes-live)/price + full/fileShare
+			w.gain += (p.end-headerBytes-live)/price + perFile
 			// A single segment may be larger than a new one would be, because the log has shrunk.
 			if w.live > room || w.live > full && w.count > 1 {
 				break
@@ -78,7 +84,7 @@ func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error
 	if err := l.sealSparse(); err != nil {
 		return false, err
 	}
-	return l.rewrite(needed, rest, func(parts []part) (window, bool) { return sparsest(parts, l.full(parts), l.Room()) })
+	return l.rewrite(needed, rest, func(parts []part) (window, bool) { return sparsest(parts, l.o.Files, l.full(parts), l.Room()) })
 }
 
 // sealSparse seals the newest segment if most of it is garbage, and the disk is so full that this garbage matters. On a

@@ -480,3 +480,23 @@ func cutSeals(t *testing.T, left func(*disk.FS) *disk.FS) {
 		r.check()
 	}
 }
+
+// Each segment has a sixteenth of the full size, and no garbage.
+func TestRewrite_LimitsTheNumberOfSegments(t *testing.T) {
+	r := newRig(t, 1)
+	for r.main = 1; r.main <= 2*defaultFiles; r.main++ {
+		r.needed = append(r.needed, Record{Revision: Revision{Main: r.main}, Value: make([]byte, 4<<10)})
+		r.log.Append(r.needed[len(r.needed)-1:])
+		require.NoError(t, r.log.Flush())
+		require.NoError(t, r.log.Seal())
+	}
+	for more := true; more; {
+		var err error
+		more, err = r.log.Rewrite(r.walk, nil)
+		require.NoError(t, err)
+	}
+	names, err := r.fs.List("log")
+	require.NoError(t, err)
+	require.InDelta(t, defaultFiles-8, len(names), 8)
+	r.check()
+}
