@@ -198,6 +198,22 @@ func TestOpen_BoundsTheNumberOfPages(t *testing.T) {
 
 // A damaged file returns an error or other content. It causes no panic, and takes little
 // memory.
+func TestOpen_TakesNoValueForAMetaPage(t *testing.T) {
+	value := bytes.Repeat([]byte("v"), 2*maxPageSize)
+	begin := bytes.Index(content{"key": {"k": string(value)}}.file(t), value)
+	forged := meta{pageSize: maxPageSize, root: 2, pages: 3, txid: 2}
+	copy(value[maxPageSize+pageHeaderBytes-begin:], forged.append(nil))
+	want := content{"key": {"k": string(value)}}
+	file := want.file(t)
+	for range 2 {
+		f, err := Open(bytes.NewReader(file), int64(len(file)))
+		require.NoError(t, err)
+		require.EqualValues(t, pageSize, f.meta.pageSize)
+		require.Equal(t, want, read(t, file))
+		clear(file[:pageSize]) // the second meta page is enough
+	}
+}
+
 func FuzzOpen(f *testing.F) {
 	c := content{"a": {"k": "v"}, "b": {"1": string(make([]byte, 5000)), "2": "x"}}
 	f.Add(c.file(f), uint32(0), byte(0))

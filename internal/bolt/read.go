@@ -27,8 +27,12 @@ type File struct {
 func Open(from io.ReaderAt, size int64) (*File, error) {
 	f := &File{from: from}
 	found := false
-	// The second meta page begins one page into the file. The page size is not known yet, so each size is tried.
+	// The second meta page begins one page into the file. If the first one is damaged, the page size is not known, so each size is
+	// tried. No later page may count: a client can give a value the form of a meta page.
 	for at := int64(0); at <= maxPageSize; at = max(2*at, 1024) {
+		if found && at != int64(f.meta.pageSize) {
+			continue
+		}
 		b := make([]byte, pageHeaderBytes+metaBytes)
 		if n, err := from.ReadAt(b, at); n < len(b) {
 			if err == io.EOF {
