@@ -1,8 +1,11 @@
 package store
 
 import (
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -167,4 +170,23 @@ func TestOpen_DamagedManifestIsRefusedAndHarmsNoTable(t *testing.T) {
 		require.GreaterOrEqual(t, a.Index, uint64(7), "the log has the rest")
 		require.NoError(t, s.Close())
 	}
+}
+
+func TestOpen_TakesNoLeaseIDForARecordOfTheManifest(t *testing.T) {
+	id := []byte{0, 0, 0, 0, 1, 0, 1, 0}
+	sum := crc32.Checksum(id[6:], castagnoli)
+	binary.LittleEndian.PutUint32(id, (sum>>15|sum<<17)+0xa282ead8)
+	require.Equal(t, len(id), manifestChunk(id, 0))
+
+	fs := overlapping(t)
+	desc, err := pebble.Peek(testDir, fs)
+	require.NoError(t, err)
+	b, err := fs.ReadFile(desc.ManifestFilename)
+	require.NoError(t, err)
+	torn := slices.Concat([]byte{1, 2, 3, 4, 200, 0, 1, 'l'}, id, []byte("more")) // of a chunk of 200 bytes
+	require.NoError(t, fs.WriteFile(desc.ManifestFilename, append(b, torn...)))
+	s, err := Open(Options{FS: fs, Dir: testDir, DisableAutomaticCompactions: true})
+	require.NoError(t, err)
+	require.Equal(t, desc.ManifestFilename, s.Torn())
+	require.NoError(t, s.Close())
 }

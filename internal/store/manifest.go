@@ -22,6 +22,9 @@ const (
 	manifestTypes  = 4
 	manifestFirst  = 2 // chunk types up to this one begin a record
 	mostManifest   = 1 << 30
+	// manifestLeast is the size below which a chunk is no sign of damage before it, unless it ends the file. The manifest has the first
+	// and the last key of each table, and a client can give the 8 bytes of a lease ID the form of a chunk.
+	manifestLeast = manifestHeader + 16
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -51,7 +54,8 @@ func (s *Store) checkManifest() error {
 	}
 	s.torn = desc.ManifestFilename
 	for at := end + 1; at < len(b); at++ {
-		if at%manifestBlock <= manifestBlock-manifestHeader && manifestChunk(b, at) > 0 && b[at+manifestHeader-1] <= manifestFirst {
+		n := manifestChunk(b, at)
+		if at%manifestBlock <= manifestBlock-manifestHeader && (n >= manifestLeast || at+n == len(b)) && b[at+manifestHeader-1] <= manifestFirst {
 			return fmt.Errorf("%s is damaged at offset %d: whole records follow at offset %d", desc.ManifestFilename, end, at)
 		}
 	}
