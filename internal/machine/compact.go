@@ -71,7 +71,7 @@ func (m *Machine) Sweep() (more bool, err error) {
 		close(m.sweeps[0].done)
 		m.sweeps = m.sweeps[1:]
 	}
-	if !more && !m.keys.AwaitsHash() {
+	if after.Compactions > before.Compactions || !more && !m.keys.AwaitsHash() {
 		m.store.Reclaim()
 	}
 	if !m.keys.SweepDue() {

@@ -46,7 +46,7 @@ func (s *Store) defragment(ctx context.Context, partBytes int64, room func(bytes
 		start = append(p.end, 0)
 	}
 	if err := s.defragmentRecords(ctx, room); err != nil {
-		return s.reader.cause(err)
+		return err
 	}
 	return s.alive()
 }

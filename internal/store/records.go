@@ -204,6 +204,15 @@ func (s *Store) tidy() error {
 	}
 }
 
+// checkRewrite returns err, the error of a rewrite of segments. It ends the store, unless the rewrite was stopped or has
+// changed nothing. After a failed rename, deletion or sync of the directory, the files on disk are not known.
+func (s *Store) checkRewrite(err error) error {
+	if err != nil && s.alive() == nil && !errors.Is(err, errStopped) && !errors.Is(err, segment.ErrNotReplaced) {
+		s.die(err, true)
+	}
+	return err
+}
+
 // adoptAll moves all records of format 2 into segments.
 func (s *Store) adoptAll(ctx context.Context, rest func()) error {
 	s.tidying.one.Lock()
@@ -222,9 +231,8 @@ func (s *Store) adoptAll(ctx context.Context, rest func()) error {
 
 // defragmentRecords rewrites each segment that has garbage.
 func (s *Store) defragmentRecords(ctx context.Context, room func(bytes int64) error) error {
-	if err := errors.Join(s.adoptAll(ctx, nil), s.records.Seal()); err != nil {
-		return err
-	}
+	var refused error // the error of room
+	err := errors.Join(s.adoptAll(ctx, nil), s.records.Seal())
 	needed := func(from, to int64, fn func(Revision) error) error {
 		return s.neededRecords(from, to, func(r Revision) error {
 			if err := ctx.Err(); err != nil {
@@ -233,10 +241,18 @@ func (s *Store) defragmentRecords(ctx context.Context, room func(bytes int64) er
 			return fn(r)
 		})
 	}
-	if room == nil {
-		room = func(int64) error { return nil }
+	if err == nil {
+		err = s.records.RewriteAll(needed, func(bytes int64) error {
+			if room != nil {
+				refused = room(bytes)
+			}
+			return refused
+		})
 	}
-	return s.records.RewriteAll(needed, room)
+	if err == nil || refused != nil || errors.Is(err, ctx.Err()) {
+		return err
+	}
+	return s.checkRewrite(s.reader.cause(err))
 }
 
 // adopt moves the oldest records of format 2 into a segment, and reports whether there are more. After a crash they may be in both places.
@@ -342,12 +358,8 @@ func (t *tidier) start(s *Store) {
 			if !t.counted.Load() {
 				continue
 			}
-			switch err := s.tidy(); {
-			case err == nil || s.alive() != nil || errors.Is(err, errStopped):
-			case errors.Is(err, segment.ErrNotReplaced): // nothing has changed, and there may be room later
+			if err := s.checkRewrite(s.tidy()); errors.Is(err, segment.ErrNotReplaced) && s.alive() == nil {
 				engineLogger{s}.Errorf("failed to free the space of deleted records: %v", err)
-			default:
-				s.die(err, true)
 			}
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -130,4 +131,32 @@ func TestTidy_DeletesASegmentAfterItsLastReader(t *testing.T) {
 		require.NoError(t, err)
 		return len(slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.Suffix) })) == 1
 	}, time.Minute, time.Millisecond)
+}
+
+func TestRewrite_AFailedRenameEndsTheStore(t *testing.T) {
+	for name, rewrite := range map[string]func(*Store) error{
+		"Defragment": func(s *Store) error { return s.Defragment(t.Context(), nil) },
+		"Compact":    func(s *Store) error { s.records.Counted(); return s.Compact() },
+	} {
+		fs := disk.New()
+		s, err := Open(Options{FS: fs, Dir: testDir, DisableAutomaticCompactions: true})
+		require.NoError(t, err)
+		b := s.NewBatch()
+		for main := int64(1); main <= 30; main++ {
+			put(t, s, main, strings.Repeat("x", 1000))
+			if main < 30 {
+				b.DeleteRecord(Revision{Main: main}, false, 1000)
+			}
+		}
+		require.NoError(t, s.Flush())
+		require.NoError(t, b.Commit())
+		fs.Inject(func(op disk.Op, path string) error {
+			if op == disk.OpRename && strings.HasSuffix(path, segment.Suffix) {
+				return syscall.EIO
+			}
+			return nil
+		})
+		require.ErrorIs(t, rewrite(s), syscall.EIO, name)
+		require.ErrorIs(t, s.Close(), ErrDead, name)
+	}
 }

@@ -262,7 +262,7 @@ func (s *Store) Compact() error {
 	if err := s.compact(context.Background(), []byte{0}, []byte{recordEnd}); err != nil {
 		return fmt.Errorf("store: compact: %w", err)
 	}
-	return errors.Join(s.records.Seal(), s.tidy())
+	return s.checkRewrite(errors.Join(s.records.Seal(), s.tidy()))
 }
 
 // DiskBytes returns the bytes of the store's files.
