@@ -353,10 +353,14 @@ func (p *replay) isSetBack(r *segmentReader, later []segment) bool {
 }
 
 func (p *replay) apply() error {
-	if len(p.waiting) == 0 {
-		return nil
-	}
-	_, err := p.machine.Apply(p.waiting, func(uint64) bool { return false })
+	entries := p.waiting
 	p.waiting, p.bytes = p.waiting[:0], 0
-	return err
+	for len(entries) > 0 {
+		e, err := p.machine.Apply(entries, func(uint64) bool { return false })
+		if err != nil {
+			return err
+		}
+		entries = entries[e.Entries:]
+	}
+	return nil
 }

@@ -75,6 +75,7 @@ type Machine struct {
 	judged  judged
 	room    mvcc.Room // limits the reads for the answer to the current request
 	largest Largest   // of the last Apply
+	copied  int       // bytes of the values that puts with ignore_value have copied in the running Apply
 
 	sweeps []sweep // compactions with a sweep that a caller may wait for
 	tally  Tally
@@ -185,6 +186,8 @@ func (m *Machine) Flush() error { return m.store.StartFlush() }
 
 // Effects has the results of a batch of entries. It is valid until the next Apply.
 type Effects struct {
+	// Entries is the number of entries that were applied. The caller passes the others to the next Apply.
+	Entries int
 	// View is the published state.
 	View *View
 	// Changes has the new versions of keys, in order. Their records may be kept.
@@ -209,15 +212,19 @@ type Answer struct {
 	Err    error
 }
 
+// batchCopies is the size of copied values at which a batch ends. A put with ignore_value is a small entry, but its
+// record stays in memory until the batch is committed.
+const batchCopies = 64 << 20
+
 // Apply applies committed entries, in order, as one batch, and publishes the new state. wanted reports whether a caller
 // waits for the answer to a request. entries must not be empty. The results may alias the data of the entries. An error
-// is fatal, and means that nothing was published.
+// is fatal, and means that nothing was published. The batch may end early; see Effects.Entries.
 func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool) (*Effects, error) {
 	m.batch = m.store.NewBatch()
 	defer m.batch.Discard()
 	// Results are handed out by pointer, so the slab must not grow.
 	m.results = make([]Result, 0, len(entries))
-	m.largest = Largest{}
+	m.largest, m.copied = Largest{}, 0
 	e := &m.effects
 	clear(e.Answers)
 	*e = Effects{Answers: e.Answers[:0]}
@@ -238,8 +245,11 @@ func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool) (*
 				return nil, fmt.Errorf("machine: entry %d: %w", entry.GetIndex(), err)
 			}
 		}
+		if e.Entries++; m.copied >= batchCopies {
+			break
+		}
 	}
-	last := entries[len(entries)-1]
+	last := entries[e.Entries-1]
 	e.Conf = m.members.ConfState()
 	if err := m.commit(last.GetIndex(), last.GetTerm(), e.Conf); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 // The fields that TouchesMany and CheckReplicated follow.
 const (
 	fieldRequestRange  protowire.Number = 3 // of an InternalRaftRequest
+	fieldRequestPut    protowire.Number = 4
 	fieldRequestDelete protowire.Number = 5
 	fieldRequestTxn    protowire.Number = 6
 	fieldRequestRevoke protowire.Number = 9
@@ -16,23 +17,27 @@ const (
 	fieldCompare protowire.Number = 1 // of a TxnRequest
 
 	fieldOpRange  protowire.Number = 1 // of a RequestOp
+	fieldOpPut    protowire.Number = 2
 	fieldOpDelete protowire.Number = 3
 
-	fieldRangeEnd   protowire.Number = 2 // of a RangeRequest and a DeleteRangeRequest
-	fieldCompareEnd protowire.Number = 64
+	fieldRangeEnd    protowire.Number = 2 // of a RangeRequest and a DeleteRangeRequest
+	fieldCompareEnd  protowire.Number = 64
+	fieldIgnoreValue protowire.Number = 5 // of a PutRequest
 )
 
 // errMany ends the walk of TouchesMany.
 var errMany = errors.New("pbwire: the request may touch many keys")
 
 // TouchesMany reports whether an encoded InternalRaftRequest may read or delete more keys than it names. That holds
-// for a revocation, and for a request with a range end. TouchesMany also returns true for a nested transaction, and
-// for a request that it cannot parse. It allocates nothing.
+// for a revocation, and for a request with a range end. TouchesMany also returns true for a nested transaction, for a put
+// with ignore_value, which copies a value of any size, and for a request that it cannot parse. It allocates nothing.
 func TouchesMany(request []byte) bool {
 	err := eachField(request, func(field protowire.Number, value []byte) error {
 		switch field {
 		case fieldRequestRange, fieldRequestDelete:
 			return findField(value, fieldRangeEnd)
+		case fieldRequestPut:
+			return findField(value, fieldIgnoreValue)
 		case fieldRequestTxn:
 			return eachField(value, findManyInTxn)
 		case fieldRequestRevoke:
@@ -52,6 +57,8 @@ func findManyInTxn(field protowire.Number, value []byte) error {
 		switch field {
 		case fieldOpRange, fieldOpDelete:
 			return findField(op, fieldRangeEnd)
+		case fieldOpPut:
+			return findField(op, fieldIgnoreValue)
 		case fieldTxn:
 			return errMany
 		}
@@ -59,12 +66,14 @@ func findManyInTxn(field protowire.Number, value []byte) error {
 	})
 }
 
-// findField returns errMany if a message has a length-delimited field with this number.
+// findField returns errMany if a message has a field with this number, or cannot be parsed.
 func findField(message []byte, number protowire.Number) error {
-	return eachField(message, func(field protowire.Number, _ []byte) error {
-		if field == number {
+	for len(message) > 0 {
+		field, _, n := protowire.ConsumeField(message)
+		if n < 0 || field == number {
 			return errMany
 		}
-		return nil
-	})
+		message = message[n:]
+	}
+	return nil
 }

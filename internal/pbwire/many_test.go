@@ -27,6 +27,9 @@ func TestTouchesMany_FindsRangesAndRevocations(t *testing.T) {
 	few["put"] = &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Value: key}}
 	few["grant"] = &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1, TTL: 1}}
 	many["revoke"] = &pb.InternalRaftRequest{LeaseRevoke: &pb.LeaseRevokeRequest{ID: 1}}
+	copies := &pb.PutRequest{Key: key, IgnoreValue: true}
+	many["ignore_value"] = &pb.InternalRaftRequest{Put: copies}
+	many["ignore_value in a txn"] = &pb.InternalRaftRequest{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: copies}}}}}
 	many["nested"] = &pb.InternalRaftRequest{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{}}}}}}
 	for want, all := range map[bool]map[string]*pb.InternalRaftRequest{false: few, true: many} {
 		for name, r := range all {

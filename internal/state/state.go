@@ -99,11 +99,20 @@ func (s *State) DiskBytes() (uint64, error) {
 
 // Apply implements replica.State. Callers get their answers when the state with their entry is
 // published.
-func (s *State) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done func(id uint64, result any, err error)) ([]*raftpb.ConfChange, *raftpb.ConfState, error) {
-	e, err := s.Machine.Apply(entries, wanted)
-	if err != nil {
-		return nil, nil, err
+func (s *State) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done func(id uint64, result any, err error)) (changes []*raftpb.ConfChange, conf *raftpb.ConfState, err error) {
+	for len(entries) > 0 {
+		e, err := s.Machine.Apply(entries, wanted)
+		if err != nil {
+			return nil, nil, err
+		}
+		s.announce(entries[:e.Entries], e, done)
+		entries, changes, conf = entries[e.Entries:], append(changes, e.ConfChanges...), e.Conf
 	}
+	return changes, conf, nil
+}
+
+// announce passes the effects of a batch of entries to the watchers, to the callbacks of the options, and then to the callers.
+func (s *State) announce(entries []*raftpb.Entry, e *machine.Effects, done func(id uint64, result any, err error)) {
 	s.Watch.Take(e.Changes)
 	if s.options.Applied != nil {
 		s.options.Applied(entries)
@@ -122,7 +131,6 @@ func (s *State) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done
 			done(a.ID, a.Result, nil)
 		}
 	}
-	return e.ConfChanges, e.Conf, nil
 }
 
 // Checkpoint implements replica.State.

@@ -1,0 +1,38 @@
+package state
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"etcd.alt/api/etcdserverpb"
+)
+
+// Puts with ignore_value are small entries that write large records.
+func TestApply_LimitsTheCopiedValuesOfABatch(t *testing.T) {
+	s := joining(t, 1, 1)
+	var batches []int
+	s.options.Applied = func(entries []*raftpb.Entry) { batches = append(batches, len(entries)) }
+	var entries []*raftpb.Entry
+	var want, answered []uint64
+	for id := uint64(1); id <= 20; id++ {
+		put := &etcdserverpb.PutRequest{Key: []byte("k"), IgnoreValue: true}
+		if id == 1 {
+			put = &etcdserverpb.PutRequest{Key: []byte("k"), Value: make([]byte, 4<<20)}
+		}
+		data, err := (&etcdserverpb.InternalRaftRequest{Header: &etcdserverpb.RequestHeader{ID: id}, Put: put}).MarshalVT()
+		require.NoError(t, err)
+		entries, want = append(entries, &raftpb.Entry{Index: proto.Uint64(id), Term: proto.Uint64(1), Data: data}), append(want, id)
+	}
+	_, _, err := s.Apply(entries, func(uint64) bool { return true }, func(id uint64, _ any, err error) {
+		require.NoError(t, err)
+		answered = append(answered, id)
+	})
+	require.NoError(t, err)
+	require.Equal(t, []int{17, 3}, batches)
+	require.Equal(t, want, answered)
+	require.EqualValues(t, 20, s.View().Applied)
+	require.EqualValues(t, 21, s.View().Keys.Revision)
+}
