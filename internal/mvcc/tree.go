@@ -262,8 +262,8 @@ func (w *writer) remove(key string) {
 	}
 }
 
-// removeFrom removes a key below n, which belongs to the writer. An empty child is removed unless it is the
-// only one. A child is merged into its left neighbour if together they fill at most half a node.
+// removeFrom removes a key below n, which belongs to the writer. An empty child is removed, which may leave n empty; the root
+// has at least two children. A child is merged into its left neighbour if together they fill at most half a node.
 func (w *writer) removeFrom(n *node, key string) {
 	if n.leaf() {
 		if _, ok := n.find(key); ok {
@@ -276,7 +276,7 @@ func (w *writer) removeFrom(n *node, key string) {
 	kid := n.kids[i]
 	w.removeFrom(kid, key)
 	switch {
-	case kid.keys.len() == 0 && len(n.kids) > 1:
+	case kid.keys.len() == 0:
 		n.drop(i)
 	case i > 0 && kid.small(n.kids[i-1]):
 		n.kids[i-1] = w.own(n.kids[i-1])

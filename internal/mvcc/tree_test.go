@@ -223,6 +223,25 @@ func TestTree_InsertionInOrderFillsLeaves(t *testing.T) {
 	require.Equal(t, 12_345, tr.below("00012345"))
 }
 
+// Nodes with long keys are too large to be merged.
+func TestTree_RemovalOfLongKeysLeavesNoNodes(t *testing.T) {
+	w := newWriter()
+	key := func(i int) string { return fmt.Sprintf("%05000d", i) }
+	const n = 300
+	for i := range n {
+		w.insert(key(i), made(2))
+	}
+	for i := range n {
+		w.set(key(i), over(w.get(key(i)), 3, 0, 0))
+		w.add(key(i), -1)
+		w.remove(key(i))
+		if i%10 == 0 {
+			check(t, w.publish(3))
+		}
+	}
+	require.True(t, w.root.leaf())
+}
+
 func TestBuilder_MakesTheSameTreeAsInsertions(t *testing.T) {
 	for _, n := range []int{0, 1, fanout - 1, fanout, fanout + 1, fanout * fanout, fanout*fanout + 1, 20_000} {
 		var heads []*version
