@@ -55,27 +55,40 @@ func (h *Hub) Next() bool {
 
 // CatchUp sends a slice of the history to the lagging watchers of s. Afterwards s is in the backlog again, waits
 // for room in its sink, has no lagging watchers left, or has ended.
+//
+// If the slice reaches the newest revision, CatchUp plans again at once. After a turn of all other streams, there would be
+// new writes, so with many lagging streams none would become live.
 func (h *Hub) CatchUp(s *Stream) {
-	if !s.sink.Writable(s.ready) {
-		return
-	}
-	f, more := s.plan()
-	s.sink.Flush()
-	if f == nil {
-		if more {
-			h.lagging.push(s)
+	for range closeSlices {
+		if !s.sink.Writable(s.ready) {
+			return
 		}
-		return
+		f, more := s.plan()
+		s.sink.Flush()
+		if f == nil {
+			if more {
+				break
+			}
+			return
+		}
+		newest, open := h.slice(s, f)
+		f.end(h)
+		if !open {
+			return
+		}
+		if !newest {
+			break
+		}
 	}
-	again := h.slice(s, f)
-	f.end(h)
-	if again { // from here on another goroutine may process the stream
-		h.lagging.push(s)
-	}
+	h.lagging.push(s) // from here on another goroutine may process the stream
 }
 
-// slice reads a slice and offers its events. It returns false if the stream has ended.
-func (h *Hub) slice(s *Stream, f *finding) (again bool) {
+// closeSlices limits the slices of one CatchUp.
+const closeSlices = 4
+
+// slice reads a slice and offers its events. newest means that the slice has reached the revision of its view. open is false if the
+// stream has ended.
+func (h *Hub) slice(s *Stream, f *finding) (newest, open bool) {
 	next, err := f.read(h.matches)
 	switch {
 	case errors.Is(err, errs.Compacted), errors.Is(err, store.ErrReplaced), errors.Is(err, mvcc.ErrStale):
@@ -87,13 +100,14 @@ func (h *Hub) slice(s *Stream, f *finding) (again bool) {
 		s.behind = false
 		h.mu.Unlock()
 		s.sink.End(err)
-		return false
+		return false, false
 	default:
 		s.tell(f, next)
 		s.sink.Flush()
 		s.share *= 2
+		newest = next > f.view.Revision
 	}
-	return true
+	return newest, true
 }
 
 // plan selects the watchers and the revision to read from. It returns nil if there is nothing

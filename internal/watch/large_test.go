@@ -68,6 +68,27 @@ func TestCatchUp_LargeStreamBecomesLiveUnderSteadyWrites(t *testing.T) {
 	require.Zero(t, r.hub.Stats().Slow)
 }
 
+// There is a write within each round of the streams.
+func TestCatchUp_ManyStreamsBecomeLiveUnderSteadyWrites(t *testing.T) {
+	const streams = 100
+	r := newRig(t)
+	r.put("other", "v")
+	r.commit()
+	for range streams {
+		_, stream := r.client(1 << 30)
+		stream.Create(Request{Key: []byte("k"), Start: 1})
+	}
+	for range 10 {
+		r.put("other", "v")
+		r.commit()
+		r.hub.Step()
+		for range streams / 2 {
+			r.hub.Next()
+		}
+	}
+	require.Zero(t, r.hub.Stats().Slow)
+}
+
 func TestProgress_PeriodicReachesAllWatchersOfAFullStream(t *testing.T) {
 	const watchers = 200
 	r := newRig(t)
