@@ -25,6 +25,7 @@ type revoked struct {
 	issuer  []byte // the encoded name
 	name    string // the name as text
 	common  string // the common name in it
+	key     []byte // the issuer's public key if the CA file has it, else the list's authority key identifier
 	next    time.Time
 	serials map[string]bool
 	// proof has the signature of the list if its issuer is not in the CA file. The signature is
@@ -110,7 +111,7 @@ func parseList(der []byte, authorities []*x509.Certificate) (*revoked, error) {
 	}
 	r := &revoked{
 		issuer: bytes.Clone(list.RawIssuer), name: list.Issuer.String(), common: list.Issuer.CommonName, next: list.NextUpdate,
-		serials: make(map[string]bool, len(list.RevokedCertificateEntries)),
+		key: bytes.Clone(list.AuthorityKeyId), serials: make(map[string]bool, len(list.RevokedCertificateEntries)),
 	}
 	for _, e := range list.RevokedCertificateEntries {
 		for _, x := range e.Extensions {
@@ -124,7 +125,9 @@ func parseList(der []byte, authorities []*x509.Certificate) (*revoked, error) {
 	for _, a := range authorities {
 		if bytes.Equal(a.RawSubject, list.RawIssuer) {
 			named = true
-			signed = signed || signedBy(list, a)
+			if !signed && signedBy(list, a) {
+				signed, r.key = true, a.RawSubjectPublicKeyInfo
+			}
 		}
 	}
 	if !signed {
@@ -182,13 +185,13 @@ func (r *revocations) check(chain []*x509.Certificate) error {
 	return nil
 }
 
-// covers reports whether r has a list of each issuer that has one in old.
+// covers reports whether r has a list of each issuer that has one in old. Issuers with the same name differ in their keys.
 func (r *revocations) covers(old *revocations) bool {
 	if old == nil {
 		return true
 	}
 	for _, l := range old.lists {
-		if !slices.ContainsFunc(r.lists, func(o revoked) bool { return bytes.Equal(o.issuer, l.issuer) }) {
+		if !slices.ContainsFunc(r.lists, func(o revoked) bool { return bytes.Equal(o.issuer, l.issuer) && bytes.Equal(o.key, l.key) }) {
 			return false
 		}
 	}

@@ -77,7 +77,7 @@ func (f *Files) load(previous material) (*material, error) {
 	// New authorities are trusted only together with the CRL that belongs to them.
 	trust := m
 	caErr := f.loadCA(&trust)
-	crlErr := f.loadCRL(&trust)
+	crlErr := f.loadCRL(&trust, bytes.Equal(trust.caFile.content, m.caFile.content))
 	// The new CRL may omit an authority that the unusable CA file was meant to remove.
 	if crlErr == nil && (caErr == nil || trust.crl.covers(m.crl)) {
 		m = trust
@@ -127,14 +127,19 @@ func (f *Files) loadCA(m *material) error {
 }
 
 // loadCRL reads the revocations into m, and checks them with the authorities of m. After an error, m
-// is unchanged.
-func (f *Files) loadCRL(m *material) error {
+// is unchanged. sameCA means that the revocations in m were checked with these authorities. An unchanged
+// list is then not parsed again: while another file is damaged, each handshake loads all files.
+func (f *Files) loadCRL(m *material, sameCA bool) error {
 	if f.CRL == "" {
 		return nil
 	}
 	file, err := readSource(f.CRLName, f.CRL, maxCRL, m.crlFile)
 	if err != nil {
 		return err
+	}
+	if sameCA && m.crl != nil && bytes.Equal(file.content, m.crlFile.content) {
+		m.crlFile = file
+		return nil
 	}
 	crl, err := parseRevocations(file.content, m.authorities)
 	if err != nil {

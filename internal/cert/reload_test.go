@@ -172,3 +172,39 @@ func TestReload_KeepsTheListOfACAThatIsStillTrusted(t *testing.T) {
 	m, _ := f.now()
 	require.Equal(t, "next", m.crl.lists[0].common)
 }
+
+func TestReload_KeepsTheListOfACAWithTheSameName(t *testing.T) {
+	ca, next := newAuthority(t, "ca"), newAuthority(t, "ca")
+	user, files := ca.issue("user"), next.issue("server")
+	user.CA = next.path("copy")
+	require.NoError(t, os.WriteFile(user.CA, contentOf(t, files.CA), 0o600))
+	require.NoError(t, os.WriteFile(files.CA, slices.Concat(contentOf(t, files.CA), contentOf(t, ca.path("ca"))), 0o600))
+	files.CRL = next.revoke()
+	require.NoError(t, os.WriteFile(files.CRL, slices.Concat(contentOf(t, files.CRL), contentOf(t, ca.revoke(serialOf(t, user)))), 0o600))
+	server, err := NewServer(ServerOptions{Files: files})
+	require.NoError(t, err)
+	client, err := NewClient(ClientOptions{Files: user})
+	require.NoError(t, err)
+
+	require.NoError(t, os.WriteFile(files.CA, []byte("damage"), 0o600))
+	next.revoke()
+	_, err = shake(t, server.Config(), client.Config())
+	require.ErrorContains(t, err, "tls: bad certificate")
+}
+
+func TestReload_ParsesNoUnchangedCRL(t *testing.T) {
+	ca := newAuthority(t, "ca")
+	files := ca.issue("server")
+	files.CRL = ca.revoke(4711)
+	before, err := files.load(material{})
+	require.NoError(t, err)
+
+	require.NoError(t, os.WriteFile(files.Key, []byte("damage"), 0o600))
+	after, err := files.load(*before)
+	require.Error(t, err)
+	require.Same(t, before.crl, after.crl)
+
+	require.NoError(t, os.WriteFile(files.CA, contentOf(t, newAuthority(t, "ca").path("ca")), 0o600))
+	_, err = files.load(*before)
+	require.ErrorContains(t, err, "is not signed by that CA", "other authorities check the list again")
+}
