@@ -248,6 +248,31 @@ func TestLogin_FollowsADenialWithoutAToken(t *testing.T) {
 	require.Equal(t, 2, f.count(methodAuthenticate), "a denial with a token causes no login")
 }
 
+func TestWatch_LogsInAfterADenialWithoutAToken(t *testing.T) {
+	f := startFake(t, func(c *received) error {
+		switch {
+		case c.method == methodAuthenticate.path && c.nth == 1:
+			return answer(errs.Status(errs.AuthNotEnabled))
+		case c.method == methodAuthenticate.path:
+			return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "t"})
+		}
+		c.request(&etcdserverpb.WatchRequest{})
+		res := &etcdserverpb.WatchResponse{Header: &ResponseHeader{Revision: 1}, Created: true}
+		if c.token() == "" {
+			res.WatchId, res.Canceled, res.CancelReason = -1, true, errs.PermissionDenied.Error()
+		}
+		err := c.stream.SendMsg(res)
+		<-c.ctx.Done()
+		return err
+	})
+	res := <-connectTo(t, Config{Endpoints: []string{f.address}}).Watch(within(t, time.Minute), "k", WithCreatedNotify())
+	require.ErrorIs(t, res.Err(), errs.PermissionDenied, "a client without a user")
+
+	res = <-connectTo(t, Config{Endpoints: []string{f.address}, Username: "u", Password: "p"}).Watch(within(t, time.Minute), "k", WithCreatedNotify())
+	require.NoError(t, res.Err())
+	require.True(t, res.Created)
+}
+
 // If the user is deleted, logins fail, and watches and keep-alives end.
 func TestLogin_FailsForADeletedUser(t *testing.T) {
 	var gone atomic.Bool

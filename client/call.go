@@ -62,7 +62,7 @@ var (
 	methodLeaseTimeToLive   = method{"/etcdserverpb.Lease/LeaseTimeToLive", true, false}
 	methodLeaseLeases       = method{"/etcdserverpb.Lease/LeaseLeases", true, false}
 	methodSnapshot          = method{"/etcdserverpb.Maintenance/Snapshot", true, true}
-	methodAuthenticate      = method{"/etcdserverpb.Auth/Authenticate", true, true}
+	methodAuthenticate      = method{"/etcdserverpb.Auth/Authenticate", true, false}
 
 	methodAuthEnable           = method{"/etcdserverpb.Auth/AuthEnable", false, false}
 	methodAuthDisable          = method{"/etcdserverpb.Auth/AuthDisable", false, false}

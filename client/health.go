@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
@@ -23,6 +24,8 @@ const (
 	checkTimeout = 500 * time.Millisecond
 	// moveAfter is how long watches stay at a member that fails its checks.
 	moveAfter = 2 * time.Second
+	// watchCheck is the time between two checks of a member that has watches.
+	watchCheck = 10 * time.Second
 )
 
 // errSilentMember is the error of an attempt whose member fails a check. A read that fails with it is retried.
@@ -159,6 +162,22 @@ func (c *Client) isWell(ctx context.Context, h *health, leader bool) bool {
 		return true
 	}
 	return status.Code(err) != codes.Unavailable // any other error shows that the member responds
+}
+
+// routineCheck checks the member of a watch stream until ctx ends. A client that only waits for a lock makes no call that would
+// notice a silent member. It would miss its turn, and so block all other clients.
+func (c *Client) routineCheck(ctx context.Context, h *health) {
+	ctx = metadata.NewOutgoingContext(ctx, nil) // a member without a leader ends the stream by itself
+	for {
+		select {
+		case <-time.After(watchCheck):
+		case <-ctx.Done():
+			return
+		}
+		if !c.isWell(ctx, h, false) && ctx.Err() == nil {
+			c.doubt(h)
+		}
+	}
 }
 
 // doubt makes calls avoid a member until it passes a check.

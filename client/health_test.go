@@ -120,6 +120,11 @@ func TestHealth_AMemberWithoutALeader(t *testing.T) {
 
 // A watch does not stay at a member that hangs.
 func TestHealth_AWatchLeavesAMemberThatHangs(t *testing.T) {
+	t.Run("beside calls", func(t *testing.T) { watchAMemberThatHangs(t, true) })
+	t.Run("alone", func(t *testing.T) { watchAMemberThatHangs(t, false) })
+}
+
+func watchAMemberThatHangs(t *testing.T, calls bool) {
 	synctest.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			if c.method == methodWatch.path {
@@ -147,13 +152,32 @@ func TestHealth_AWatchLeavesAMemberThatHangs(t *testing.T) {
 		c := connectTo(t, Config{Endpoints: []string{a.address, b.address}})
 		w := c.Watch(within(t, 2*time.Minute), "k", WithCreatedNotify())
 		require.True(t, (<-w).Created)
-		for a.count(methodRange) == 0 { // without calls nothing is noticed
+		began := time.Now()
+		for calls && a.count(methodRange) == 0 {
 			_, err := c.Get(within(t, time.Minute), "k")
 			require.NoError(t, err)
 		}
 		res := <-w
 		require.NoError(t, res.Err())
 		require.Len(t, res.Events, 1)
+		require.Equal(t, calls, time.Since(began) < watchCheck)
+	})
+}
+
+// All calls of a client that need the next token wait for its login.
+func TestHealth_ALoginLeavesAMemberThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := startNear(t, func(c *received) error {
+			<-c.ctx.Done()
+			return c.ctx.Err()
+		})
+		b := startNear(t, func(c *received) error {
+			return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "t"})
+		})
+		c := connectTo(t, Config{Endpoints: []string{a.address, b.address}, Username: "u", Password: "p"})
+		for a.count(methodAuthenticate) == 0 {
+			require.NoError(t, c.logIn(within(t, 2*time.Second), c.auth.current()))
+		}
 	})
 }
 

@@ -71,7 +71,7 @@ func (c *Client) logIn(ctx context.Context, refused string) error {
 	req := &etcdserverpb.AuthenticateRequest{Name: c.auth.user, Password: c.auth.password}
 	res := &etcdserverpb.AuthenticateResponse{}
 	err := c.repeat(ctx, methodAuthenticate, func(string) error {
-		return translate(ctx, c.conn.Invoke(outgoing(ctx, ""), methodAuthenticate.path, req, res))
+		return c.invoke(ctx, c.conn, "", methodAuthenticate, req, res)
 	})
 	switch {
 	case err == nil:

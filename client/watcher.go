@@ -74,7 +74,7 @@ func (w *watcher) takeLocked(res *etcdserverpb.WatchResponse) error {
 	switch {
 	case res.Canceled:
 		err := canceledBy(res)
-		if tokenRefused(err) {
+		if tokenRefused(err) || w.c.auth.renewable() && needsLogin(w.stream.token, err) {
 			return err // the token belongs to the stream, so the stream must be reopened
 		}
 		// After a compaction the member keeps the ID until the client cancels it.

@@ -77,6 +77,7 @@ type watchStream struct {
 	cancel context.CancelFunc
 	wake   chan struct{} // of capacity 1: there may be a request to send
 
+	token    string // of the present gRPC stream
 	watchers map[*watcher]struct{}
 	byID     map[int64]*watcher // those that are open
 	creates  []*watcher         // to be created
@@ -232,9 +233,12 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 	if leaderless {
 		defer time.AfterFunc(leaderlessTime, leave).Stop()
 	}
-	s.begin()
+	s.begin(token)
 	var sender sync.WaitGroup
 	sender.Go(func() { s.routineSend(ctx, stream) })
+	if h := r.taken.Load(); h != nil && s.c.members.count() > 1 && s.c.config.DialKeepAliveTime == 0 {
+		sender.Go(func() { s.c.routineCheck(ctx, h) })
+	}
 	for err == nil {
 		var res *etcdserverpb.WatchResponse
 		if res, err = receive[etcdserverpb.WatchResponse](ctx, stream); err == nil {
@@ -254,10 +258,11 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 	return s.taken, s.moved, err
 }
 
-// begin prepares the requests that create all watches on a new gRPC stream.
-func (s *watchStream) begin() {
+// begin prepares the requests that create all watches on a new gRPC stream, which was opened with token.
+func (s *watchStream) begin(token string) {
 	s.c.watches.mu.Lock()
 	defer s.c.watches.mu.Unlock()
+	s.token = token
 	s.creates, s.creating, s.cancels, s.asked, s.taken, s.moved = nil, nil, nil, false, false, false
 	clear(s.byID)
 	for w := range s.watchers {
