@@ -87,3 +87,11 @@ func TestKeys_AreNamedInTheLog(t *testing.T) {
 	_, _, logs = startSigned(t, "jwt,sign-method=HS256,priv-key="+secret)
 	require.Equal(t, map[string]any{"files": []any{secret}}, logs.FilterMessage("loaded token keys").All()[0].ContextMap())
 }
+
+func TestRefusedTokens_NameNoSecretInTheLog(t *testing.T) {
+	issuer, _, _ := startSigned(t, "jwt,sign-method=HS256,priv-key="+writeFile(t, "secret", []byte("a secret of thirty-two bytes, ok")))
+	other, _, logs := startSigned(t, "jwt,sign-method=HS256,priv-key="+writeFile(t, "other", []byte("another secret of thirty-two, ok")))
+	_, err := other.Read(must(issuer.Issue(alice)))
+	require.ErrorIs(t, err, ErrInvalid)
+	require.Equal(t, map[string]any{"reason": badSignature, "alg": "HS256"}, logs.FilterMessage("refused token").All()[0].ContextMap())
+}

@@ -3,6 +3,7 @@ package token
 import (
 	"encoding/base64"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,7 +139,10 @@ func (p *signed) verify(set *keySet, text string, now time.Time) *Token {
 		p.reasons.log(now, noJWT)
 		return nil
 	}
-	named := []zap.Field{zap.String("alg", shortened(head.alg)), zap.String("kid", shortened(head.kid))}
+	named := []zap.Field{zap.String("alg", shortened(head.alg))}
+	if !strings.HasPrefix(head.alg, "HS") { // the ID of a secret would help to guess it
+		named = append(named, zap.String("kid", shortened(head.kid)))
+	}
 	if !set.mayVerify(head) {
 		p.reasons.log(now, noKey, named...)
 		return nil
