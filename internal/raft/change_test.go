@@ -238,3 +238,21 @@ func TestFinalHeartbeats_OnlyForMembersWithTheRemoval(t *testing.T) {
 	require.EqualValues(t, 2, words[0].GetTo())
 	require.EqualValues(t, 3, words[0].GetCommit())
 }
+
+func TestTransferToBest_AvoidsAVoterThatHasGoneSilent(t *testing.T) {
+	n := newNode(t, 1, hardState(1, 0, 1), 1, []uint64{1, 2, 3})
+	require.NoError(t, n.Campaign())
+	settle(t, n)
+	for _, m := range []*raftpb.Message{vote(2, 1, 2), acknowledgement(2, 2, 2), acknowledgement(3, 2, 2)} {
+		require.NoError(t, n.Step(m))
+		settle(t, n)
+	}
+	n.Tick()
+	require.NoError(t, n.Step(acknowledgement(3, 2, 2)))
+	settle(t, n)
+	require.True(t, n.TransferToBest())
+	sent, _, _ := settle(t, n)
+	require.Len(t, sent, 1)
+	require.Equal(t, raftpb.MsgTimeoutNow, sent[0].GetType())
+	require.EqualValues(t, 3, sent[0].GetTo())
+}

@@ -211,13 +211,14 @@ func (n *Node) Transfer(to uint64) {
 	}
 }
 
-// TransferToBest transfers leadership to the active voter with the longest log. It reports
-// whether there is one.
+// TransferToBest transfers leadership to the active voter with the longest log. Among equal logs, it prefers the voter that
+// has answered last. It reports whether there is such a voter.
 func (n *Node) TransferToBest() bool {
 	var to uint64
 	var match uint64
 	for _, p := range n.Progress() {
-		if p.ID != n.id && p.Active && !p.Learner && (to == 0 || p.Match > match) {
+		better := to == 0 || p.Match > match || p.Match == match && n.activity.last[p.ID] > n.activity.last[to]
+		if p.ID != n.id && p.Active && !p.Learner && better {
 			to, match = p.ID, p.Match
 		}
 	}
