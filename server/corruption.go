@@ -317,7 +317,8 @@ func (m *Member) askHash(ctx context.Context, own mvcc.Hash, one member.Member) 
 			}
 		}
 		if err == nil {
-			return theirs.Hash, theirs.CompactRevision == own.Compacted
+			omitsMarker := own.Marked && m.peers.transport.IsFirstRelease(one.ID)
+			return theirs.Hash, theirs.CompactRevision == own.Compacted && !omitsMarker
 		}
 		if known := (*errs.Error)(nil); errors.As(err, &known) {
 			return 0, false

@@ -235,7 +235,7 @@ func (p *peers) ask(ctx context.Context, urls []string, question func(context.Co
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	err := errors.New("the member has no peer URL")
-	for _, url := range urls {
+	for _, url := range p.transport.InUseFirst(urls) {
 		err = question(ctx, url)
 		if own := (*errs.Error)(nil); err == nil || errors.As(err, &own) {
 			return err

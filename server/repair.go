@@ -117,6 +117,12 @@ func (m *Member) fetchState(ctx context.Context) error {
 }
 
 func (m *Member) receiveState(ctx context.Context, client *peer.Client, url string) (*raftpb.SnapshotMetadata, error) {
+	// A paused member accepts the connection, and a copy may take minutes before its first byte.
+	asking, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	if _, err := client.ServerVersion(asking, url); err != nil {
+		return nil, err
+	}
 	at, content, err := client.State(ctx, url, m.state.Data.Identity.MemberID)
 	if err != nil {
 		return nil, err

@@ -22,6 +22,8 @@ type Hash struct {
 	// Disputed means that earlier versions of this program compute another hash from the same records. That applies
 	// to the hash of a compaction that leaves no key.
 	Disputed bool
+	// Marked means that the store has a marker, which the first released version of this program does not hash; see Marker.
+	Marked bool
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -211,7 +213,7 @@ func (h *hashing) add(r store.Revision, tombstone bool, record []byte) error {
 }
 
 func (h *hashing) result() Hash {
-	return Hash{Hash: h.sum.Sum32(), Revision: h.revision, Compacted: h.view.Compacted, Disputed: h.disputed}
+	return Hash{Hash: h.sum.Sum32(), Revision: h.revision, Compacted: h.view.Compacted, Disputed: h.disputed, Marked: h.view.keyspace.marker != 0}
 }
 
 // keptHashes is the number of compacted revisions with a hash in memory.

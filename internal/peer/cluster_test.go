@@ -321,6 +321,7 @@ func TestAllURLsAreTried(t *testing.T) {
 	require.NoError(t, a.Add(2, []string{nowhere, b.url}))
 	require.NoError(t, b.Add(1, []string{nowhere}))
 	soon(t, func() bool { return !a.ActiveSince(2).IsZero() })
+	soon(t, func() bool { return a.InUseFirst([]string{nowhere, b.url})[0] == b.url })
 	require.True(t, b.ActiveSince(1).IsZero())
 	require.NoError(t, b.Update(1, []string{a.url}))
 	soon(t, func() bool { return !b.ActiveSince(1).IsZero() })

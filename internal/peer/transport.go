@@ -233,6 +233,22 @@ func (t *Transport) ActiveSince(id uint64) time.Time {
 	return time.Time{}
 }
 
+// InUseFirst returns the peer URLs of a member, beginning with the one at which its streams are dialed. The others may be unreachable.
+func (t *Transport) InUseFirst(urls []string) []string {
+	for _, l := range *t.links.Load() {
+		if i := slices.Index(urls, l.urls.get()); i > 0 {
+			return slices.Concat(urls[i:], urls[:i])
+		}
+	}
+	return urls
+}
+
+// IsFirstRelease reports whether a member ran the first released version of this program at the last exchange with it.
+func (t *Transport) IsFirstRelease(id uint64) bool {
+	l := t.link(id)
+	return l != nil && SnapshotFormat(l.format.Load()) == SnapshotFormat2
+}
+
 // Mixed reports whether another member ran upstream's etcd at the last exchange with it.
 func (t *Transport) Mixed() bool {
 	for _, l := range *t.links.Load() {

@@ -21,7 +21,7 @@ import (
 	"etcd.alt/test/member"
 )
 
-// fleet is a cluster of three members, each with a binary of its own. It belongs to the test's
+// fleet is a cluster in which each member has a binary of its own. It belongs to the test's
 // goroutine.
 type fleet struct {
 	t        *testing.T
@@ -31,6 +31,7 @@ type fleet struct {
 	ids      []uint64
 }
 
+// newFleet starts three members.
 func newFleet(t *testing.T, binary string) *fleet {
 	t.Helper()
 	const n = 3
@@ -176,5 +177,5 @@ func (f *fleet) agree() {
 			return err
 		})
 	}
-	require.Equal(f.t, []string{hashes[0], hashes[0], hashes[0]}, hashes, "the hashes at revision %d", at)
+	require.Equal(f.t, slices.Repeat(hashes[:1], len(hashes)), hashes, "the hashes at revision %d", at)
 }
