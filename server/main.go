@@ -39,6 +39,7 @@ func Main(args, environ []string, stdout, stderr io.Writer) int {
 		printError(stderr, err)
 		return 1
 	case err == nil:
+		c.advertiseDefaultHost(defaultHost)
 		err = c.Validate()
 	}
 	logger, logErr := NewLogger(c)
