@@ -34,6 +34,8 @@ type island struct {
 	later   atomic.Int64 // nanoseconds
 	cut     atomic.Uint64
 	keys    string // the directory of the keys of JWTs
+	// barriers counts the requests for read barriers that the cut has dropped.
+	barriers atomic.Int64
 	// admitted, if set, is called before each proposal.
 	admitted atomic.Pointer[func()]
 }
@@ -80,6 +82,9 @@ func newIsland(t *testing.T, kind string, n int) *island {
 	c.env.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
 		return func(all []*raftpb.Message) {
 			if cut := c.cut.Load(); cut != 0 {
+				if slices.ContainsFunc(all, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgReadIndex && m.GetFrom() == cut }) {
+					c.barriers.Add(1)
+				}
 				all = slices.DeleteFunc(slices.Clone(all), func(m *raftpb.Message) bool { return m.GetTo() == cut || m.GetFrom() == cut })
 			}
 			send(all)

@@ -86,7 +86,7 @@ func (g *Guard) CredentialOf(a CallInfo) Credential {
 }
 
 // LastingCredentialOf returns the credential of a call that may take longer than its token
-// lives, such as a lock. The call must have passed its access check.
+// lives, such as a lock. The call must have passed its access check, and must not have waited since.
 func (g *Guard) LastingCredentialOf(a CallInfo) Credential {
 	c := g.CredentialOf(a)
 	if v := g.c.View().Auth; v.Enabled && c.token != "" {

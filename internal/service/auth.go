@@ -192,13 +192,14 @@ func (s *Service) userAdd(ctx context.Context, stream *rpc.Stream) error {
 	if err := s.roomForUsers(r); err != nil {
 		return toStatus(err)
 	}
+	who := s.access.LastingCredentialOf(stream)
 	if !r.Options.GetNoPassword() && r.Name != "" {
 		if err := s.hashPassword(ctx, stream, r.Name, &r.Password, &r.HashedPassword); err != nil {
 			return toStatus(err)
 		}
 	}
 	r.Password = ""
-	h, err := s.administerNow(ctx, stream, &etcdserverpb.InternalRaftRequest{AuthUserAdd: r})
+	h, err := s.administerNow(ctx, who, &etcdserverpb.InternalRaftRequest{AuthUserAdd: r})
 	if err != nil {
 		return toStatus(err)
 	}
@@ -211,6 +212,7 @@ func (s *Service) userChangePassword(ctx context.Context, stream *rpc.Stream) er
 	if err := receiveOwn(stream, r); err != nil {
 		return err
 	}
+	who := s.access.LastingCredentialOf(stream)
 	// The password is hashed even if the user has none in this member's state, which may be
 	// stale. A user that has no password when the entry is applied stays without one.
 	// As with upstream, an empty password leaves no hash, so that no login succeeds.
@@ -220,7 +222,7 @@ func (s *Service) userChangePassword(ctx context.Context, stream *rpc.Stream) er
 		}
 	}
 	r.Password = ""
-	h, err := s.administerNow(ctx, stream, &etcdserverpb.InternalRaftRequest{AuthUserChangePassword: r})
+	h, err := s.administerNow(ctx, who, &etcdserverpb.InternalRaftRequest{AuthUserChangePassword: r})
 	if err != nil {
 		return toStatus(err)
 	}
@@ -285,10 +287,9 @@ func passwordError(err error) error {
 // administerNow proposes a request as the user of the call, and blocks until it is applied. The
 // access check follows a barrier, as for methods.RootLinearizable, because hashing the password may
 // have taken a long time.
-func (s *Service) administerNow(ctx context.Context, a access.CallInfo, r *etcdserverpb.InternalRaftRequest) (*etcdserverpb.ResponseHeader, error) {
+func (s *Service) administerNow(ctx context.Context, who access.Credential, r *etcdserverpb.InternalRaftRequest) (*etcdserverpb.ResponseHeader, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.c.RequestTimeout, errs.Timeout)
 	defer cancel()
-	who := s.access.CredentialOf(a)
 	for {
 		if err := s.proposer.Barrier(ctx); err != nil {
 			return nil, err

@@ -64,14 +64,15 @@ func (s *Service) leader(ctx context.Context, stream *rpc.Stream) error {
 	if err := receive(stream, &r); err != nil {
 		return err
 	}
+	kv := s.newLocalKV(stream)
 	if err := s.leaders.wait(ctx, stream.Conn()); err != nil {
 		return recipeError(err)
 	}
-	kv, header, err := recipe.Leader(ctx, s.newLocalKV(stream), r.Name)
+	leader, header, err := recipe.Leader(ctx, kv, r.Name)
 	if err != nil {
 		return recipeError(err)
 	}
-	return stream.Send(&electionpb.LeaderResponse{Header: header, Kv: kv})
+	return stream.Send(&electionpb.LeaderResponse{Header: header, Kv: leader})
 }
 
 // observe serves Election.Observe. The stream runs until it is cancelled or fails.

@@ -4,11 +4,14 @@ import (
 	"context"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"etcd.alt/api/authpb"
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 )
@@ -57,4 +60,33 @@ func TestHash_RefusesTooManyWaitingCalls(t *testing.T) {
 	err := f.conn.Invoke(t.Context(), "/etcdserverpb.Maintenance/Hash", &etcdserverpb.HashRequest{}, &etcdserverpb.HashResponse{})
 	require.EqualError(t, err, status.Error(errs.Status(errs.TooManyRequests)).Error())
 	require.EqualValues(t, maxHashCalls, f.service.hashCalls.Load())
+}
+
+func TestHash_IsCheckedWhenItHasItsTurn(t *testing.T) {
+	f := newForgetful(t)
+	for range maxHashes {
+		f.service.hashes <- struct{}{}
+	}
+	failed := make(chan error, 2)
+	for _, method := range []string{"Hash", "HashKV"} {
+		go func() {
+			failed <- f.conn.Invoke(t.Context(), "/etcdserverpb.Maintenance/"+method, &etcdserverpb.HashRequest{}, &etcdserverpb.HashResponse{})
+		}()
+	}
+	require.Eventually(t, func() bool { return f.service.hashCalls.Load() == 2 }, time.Minute, time.Millisecond)
+	for _, r := range []*etcdserverpb.InternalRaftRequest{
+		{AuthUserAdd: &etcdserverpb.AuthUserAddRequest{Name: "root", Options: &authpb.UserAddOptions{NoPassword: true}}},
+		{AuthUserGrantRole: &etcdserverpb.AuthUserGrantRoleRequest{User: "root", Role: "root"}},
+		{AuthEnable: &etcdserverpb.AuthEnableRequest{}},
+	} {
+		r.Header = &etcdserverpb.RequestHeader{ID: 1}
+		data, err := r.MarshalVT()
+		require.NoError(t, err)
+		f.append(&raftpb.Entry{Data: data})
+	}
+	require.Eventually(t, func() bool { return f.service.c.Machine.View().Auth.Enabled }, time.Minute, time.Millisecond)
+	<-f.service.hashes
+	for range cap(failed) {
+		require.EqualError(t, <-failed, status.Error(errs.Status(errs.UserEmpty)).Error())
+	}
 }

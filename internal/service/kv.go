@@ -99,11 +99,11 @@ func (s *Service) mayAnswer(c *rpc.Call, r *etcdserverpb.RangeRequest, size int)
 }
 
 // mayRange returns the reason to deny a range in a view, or nil.
-func (s *Service) mayRange(v *machine.View, a access.CallInfo, r *etcdserverpb.RangeRequest) error {
+func (s *Service) mayRange(v *machine.View, c *rpc.Call, r *etcdserverpb.RangeRequest) error {
 	if !v.Auth.Enabled {
 		return nil
 	}
-	by, err := s.access.PermissionsInView(v, a)
+	by, err := s.access.PermissionsInView(v, c)
 	if err != nil {
 		return err
 	}

@@ -74,6 +74,9 @@ func (s *Service) leaseRevoke(c *rpc.Call) {
 func (s *Service) beginRevoke(c *rpc.Call, id int64, caughtUp bool) {
 	by, err := s.access.CallerPermissions(c)
 	if err == nil {
+		err = by.Auth.CheckUser(by.Subject) // a lease without keys needs no permission
+	}
+	if err == nil {
 		err = by.Lease(auth.Write, id)
 	}
 	if s.access.MaybeStale(err, caughtUp) {
@@ -93,12 +96,13 @@ func (s *Service) leaseTimeToLive(ctx context.Context, stream *rpc.Stream) error
 	if err := receive(stream, &r); err != nil {
 		return err
 	}
+	who := s.access.LastingCredentialOf(stream)
 	if r.Keys {
 		if err := s.lists.wait(ctx, stream.Conn()); err != nil {
 			return toStatus(err)
 		}
 		err := s.access.RetryAfterBarrier(ctx, func() error {
-			by, err := s.access.PermissionsAfterBarrier(ctx, s.access.CredentialOf(stream))
+			by, err := s.access.PermissionsAfterBarrier(ctx, who)
 			if err == nil {
 				err = by.Lease(auth.Read, r.ID)
 			}
@@ -112,7 +116,7 @@ func (s *Service) leaseTimeToLive(ctx context.Context, stream *rpc.Stream) error
 	if err == nil && r.Keys {
 		// The leader may have newer keys of the lease, and newer permissions for them.
 		if err = s.proposer.CatchUp(ctx); err == nil {
-			err = s.mayRead(ctx, stream, res.Keys)
+			err = s.mayRead(ctx, who, res.Keys)
 		}
 	}
 	switch {
@@ -126,8 +130,8 @@ func (s *Service) leaseTimeToLive(ctx context.Context, stream *rpc.Stream) error
 }
 
 // mayRead returns the reason why the caller may not read all of keys, or nil.
-func (s *Service) mayRead(ctx context.Context, a access.CallInfo, keys [][]byte) error {
-	by, err := s.access.PermissionsAfterBarrier(ctx, s.access.CredentialOf(a))
+func (s *Service) mayRead(ctx context.Context, who access.Credential, keys [][]byte) error {
+	by, err := s.access.PermissionsAfterBarrier(ctx, who)
 	if err != nil || by.Root() == nil {
 		return err
 	}
@@ -149,6 +153,7 @@ func (s *Service) leaseLeases(ctx context.Context, stream *rpc.Stream) error {
 	if err := receive(stream, &r); err != nil {
 		return err
 	}
+	who := s.access.LastingCredentialOf(stream)
 	if err := s.awaitBarrier(ctx); err != nil {
 		return toStatus(err)
 	}
@@ -158,7 +163,10 @@ func (s *Service) leaseLeases(ctx context.Context, stream *rpc.Stream) error {
 		}
 	}
 	view := s.c.Machine.View()
-	by, err := s.access.Permissions(view, s.access.CredentialOf(stream))
+	by, err := s.access.Permissions(view, who)
+	if err == nil {
+		err = by.Auth.CheckUser(by.Subject)
+	}
 	if err != nil {
 		return toStatus(err)
 	}

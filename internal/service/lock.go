@@ -29,6 +29,12 @@ func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Co
 	if err := s.keepAlives.add(one); err != nil {
 		end(err)
 	}
+	// If this member has not learned yet that authentication was enabled, it has not validated the token.
+	if !s.c.Machine.View().Auth.Enabled && s.access.CredentialOf(stream).HasToken() {
+		if err := s.awaitBarrier(ctx); err != nil {
+			end(err)
+		}
+	}
 	kv = s.newLocalKV(stream)
 	var checking sync.WaitGroup
 	if kv.who.HasToken() {

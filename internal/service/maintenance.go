@@ -97,8 +97,21 @@ func (s *Service) inHashTurn(c *rpc.Call, answer func()) {
 	})
 }
 
+// mayHash returns the reason why the caller may not have a hash of a view, or nil. The call may have waited since its
+// access check.
+func (s *Service) mayHash(view *machine.View, c *rpc.Call) error {
+	by, err := s.access.PermissionsInView(view, c)
+	if err != nil {
+		return err
+	}
+	return by.Root()
+}
+
 func (s *Service) answerHash(c *rpc.Call, revision int64) {
 	err := s.inView(func(view *machine.View) error {
+		if err := s.mayHash(view, c); err != nil {
+			return err
+		}
 		began := c.Now()
 		h, err := view.Keys.HashWhile(revision, s.stillWanted(c.Context()))
 		if err == nil {
@@ -162,6 +175,10 @@ func (s *Service) hash(c *rpc.Call) {
 func (s *Service) answerWholeHash(c *rpc.Call) {
 	for {
 		view := s.c.Machine.View()
+		if err := s.mayHash(view, c); err != nil {
+			fail(c, err)
+			return
+		}
 		began := c.Now()
 		sum, err := view.Hash(s.stillWanted(c.Context()))
 		switch {

@@ -34,6 +34,7 @@ func (s *Service) rangeStream(ctx context.Context, stream *rpc.Stream) error {
 	if err := checkRangeStream(r); err != nil {
 		return toStatus(err)
 	}
+	who := s.access.LastingCredentialOf(stream)
 	if !r.Serializable {
 		if err := s.proposer.Barrier(ctx); err != nil {
 			return toStatus(err)
@@ -41,7 +42,11 @@ func (s *Service) rangeStream(ctx context.Context, stream *rpc.Stream) error {
 	}
 	s.counts.otherRanges.Add(1)
 	return toStatus(s.inView(func(view *machine.View) error {
-		if err := s.mayRange(view, stream, r); err != nil {
+		by, err := s.access.Permissions(view, who)
+		if err == nil {
+			err = by.Range(r)
+		}
+		if err != nil {
 			return err
 		}
 		return s.sendParts(ctx, stream, view.Keys, r)
