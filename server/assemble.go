@@ -130,6 +130,7 @@ func (m *Member) newService(answers *service.Answers, began time.Time) *service.
 		Space:           m.space,
 		Leases:          m.leases,
 		RequestTimeout:  requestTimeout + 2*c.ElectionTimeout,
+		Heartbeat:       c.HeartbeatInterval,
 		Peers:           service.Peers{ActiveSince: m.peers.transport.ActiveSince, Mixed: m.peers.transport.Mixed, Promote: m.peers.promote, Renew: m.peers.renew, TimeToLive: m.peers.timeToLive},
 		StrictReconfig:  c.StrictReconfigCheck,
 		Watch: service.WatchConfig{

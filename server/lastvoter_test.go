@@ -111,7 +111,7 @@ func removeBoth(t *testing.T, dir string) {
 		asked.Go(func() {
 			_, answers[i] = call[etcdserverpb.MemberRemoveResponse](t, conn, "Cluster/MemberRemove", &etcdserverpb.MemberRemoveRequest{ID: id})
 		})
-		require.Eventually(t, func() bool { return members[leader].service.Gauges().ProposalsPending == int64(i+1) }, time.Minute, time.Millisecond)
+		require.Eventually(t, func() bool { return members[leader].service.Gauges().ProposalsPending == i+1 }, time.Minute, time.Millisecond)
 	}
 	mu.Lock()
 	holding = false

@@ -73,6 +73,8 @@ type Keeper struct {
 	revoking  int           // weight of the leases that are being revoked
 	slot      time.Duration // when the next checkpoint may be written
 	confirmed time.Duration // last confirmation of the leadership, or last timely tick
+	proven    time.Duration // last confirmation of the leadership
+	missed    time.Duration // last call of MissedTicks
 }
 
 // tenure is the Keeper's record of a lease.
@@ -146,7 +148,7 @@ func (k *Keeper) Promote(term uint64, v *View, now time.Duration) {
 		young = k.young
 	}
 	k.Demote()
-	k.term, k.confirmed = term, now
+	k.term, k.confirmed, k.proven = term, now, now
 	k.held = make(map[int64]*tenure, v.Len())
 	k.queue = make(queue, 0, v.Len())
 	v.Each(func(l Lease) bool {
@@ -255,11 +257,12 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 		return 0, Unknown, 0
 	case t.weight > 0 || now >= t.deadline:
 		return 0, Ended, 0
-	case k.mayBeReplaced(now):
-		return 0, LeadershipUnconfirmed, 0
 	}
 	// Its place in the queue stays; Look corrects it.
 	t.deadline = max(t.deadline, after(now, t.ttl))
+	if k.mayBeReplaced(now) { // the lease must not expire while the confirmation waits for a busy member
+		return 0, LeadershipUnconfirmed, 0
+	}
 	if ttl = int64(t.ttl / time.Second); t.short {
 		return ttl, NeedsCheckpoint, t.writes
 	}
@@ -269,9 +272,15 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 // Ticked records that raft has ticked and still leads. Raft steps down if it loses its majority, but only as long as
 // it ticks.
 func (k *Keeper) Ticked(now time.Duration) {
-	if !k.mayBeReplaced(now) {
-		k.ConfirmLeader(now)
+	if !k.mayBeReplaced(now) && k.missed <= k.proven {
+		k.confirmed = max(k.confirmed, now)
 	}
+}
+
+// MissedTicks records that raft has ticked less often than time has passed. It would then step down late, and the next leader may
+// not extend the leases by enough. So only ConfirmLeader counts, until it is called with a later time.
+func (k *Keeper) MissedTicks(now time.Duration) {
+	k.confirmed, k.missed = min(k.confirmed, k.proven), now
 }
 
 // mayBeReplaced reports whether Ticked was not called for an election timeout, or for leastDoubt
@@ -287,7 +296,9 @@ func (k *Keeper) DoubtLeader(now time.Duration) {
 }
 
 // ConfirmLeader records that this member is known to lead in Term now.
-func (k *Keeper) ConfirmLeader(now time.Duration) { k.confirmed = max(k.confirmed, now) }
+func (k *Keeper) ConfirmLeader(now time.Duration) {
+	k.confirmed, k.proven = max(k.confirmed, now), max(k.proven, now)
+}
 
 // CheckpointApplied records that a checkpoint with the full TTL was applied. mark is the value that Renew returned.
 // The lease is renewed again, because the checkpoint may have taken a long time, and clients count the TTL from the

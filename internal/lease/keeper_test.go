@@ -327,8 +327,6 @@ func TestRenewal_ConfirmsLeadershipAfterAPause(t *testing.T) {
 	}
 	require.Equal(t, Renewed, renew(time.Second))
 	require.Equal(t, LeadershipUnconfirmed, renew(time.Second+1))
-	left, _ := k.Left(1, time.Second+1)
-	require.Less(t, left, time.Minute, "it is not renewed")
 	k.ConfirmLeader(time.Second + 1)
 	require.Equal(t, Renewed, renew(time.Second+1))
 	k.Ticked(2 * time.Second)
@@ -411,4 +409,34 @@ func TestRenewal_ConfirmsLeadershipAfterATransferHasBegun(t *testing.T) {
 	k.ConfirmLeader(time.Millisecond)
 	_, came, _ = k.Renew(1, time.Millisecond)
 	require.Equal(t, Renewed, came)
+}
+
+func TestRenewal_ConfirmsLeadershipAfterMissedTicks(t *testing.T) {
+	const ms = time.Millisecond
+	k := promoted(Pace{Extension: time.Second}, Lease{1, 60, 0})
+	tickAndRenew := func(now time.Duration) Renewal {
+		k.Ticked(now)
+		_, came, _ := k.Renew(1, now)
+		return came
+	}
+	require.Equal(t, Renewed, tickAndRenew(800*ms))
+	require.Equal(t, Renewed, tickAndRenew(1600*ms))
+	k.MissedTicks(1700 * ms)
+	require.Equal(t, LeadershipUnconfirmed, tickAndRenew(1800*ms))
+
+	k.MissedTicks(2000 * ms)
+	k.ConfirmLeader(1800 * ms) // the barrier began before the last ticks were missed
+	require.Equal(t, Renewed, tickAndRenew(2100*ms), "a slow member still renews")
+	require.Equal(t, LeadershipUnconfirmed, tickAndRenew(2900*ms))
+
+	k.ConfirmLeader(2900 * ms)
+	require.Equal(t, Renewed, tickAndRenew(3700*ms))
+	require.Equal(t, Renewed, tickAndRenew(4500*ms), "ticks count again")
+}
+
+func TestRenewal_KeepsItsLeaseUntilTheLeadershipIsConfirmed(t *testing.T) {
+	k := promoted(Pace{Extension: time.Second}, Lease{1, 5, 0})
+	_, came, _ := k.Renew(1, 4*time.Second)
+	require.Equal(t, LeadershipUnconfirmed, came)
+	require.Empty(t, k.Look(8*time.Second, func(int64) int { return 0 }).Revoke)
 }

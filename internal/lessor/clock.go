@@ -19,6 +19,8 @@ type Clock struct {
 		sync.Mutex
 		keeper *lease.Keeper
 		ticks  int64 // Replica.Ticks at the last search for expired leases
+		// lag is Lessor.lag at the last call of Keeper.MissedTicks, or before the promotion.
+		lag time.Duration
 		// reset is the term in which this member has reset the checkpoints; 0 if it writes checkpoints.
 		reset uint64
 		// ended has a channel for each expired lease that a client wants to renew. The channel is closed when the

@@ -53,13 +53,10 @@ func (l *Lessor) tick() (more bool) {
 	k := l.keeperLocked()
 	view := l.c.View()
 	if k == nil {
+		c.mu.lag = l.lag(l.c.Replica.Ticks(), c.now()) // only the ticks of a leader count
 		return false
 	}
-	// This goroutine runs even while the raft loop hangs in a write. The status is then outdated.
-	if ticks := l.c.Replica.Ticks(); ticks != c.mu.ticks {
-		c.mu.ticks = ticks
-		k.Ticked(c.now())
-	}
+	l.countTicksLocked(k)
 	if l.c.Replica.Status().Transferring {
 		k.DoubtLeader(c.now())
 	}
@@ -84,6 +81,29 @@ func (l *Lessor) tick() (more bool) {
 		l.c.Replica.Kick()
 	}
 	return due.More
+}
+
+// missedTicks is how many ticks raft may miss before the Keeper is told. The time of a single tick is not exact.
+const missedTicks = 2
+
+// countTicksLocked tells the Keeper whether raft ticks in time. Its caller runs even while the raft loop hangs in a write.
+// The status is then outdated.
+func (l *Lessor) countTicksLocked(k *lease.Keeper) {
+	c := l.c.Clock
+	ticks, now := l.c.Replica.Ticks(), c.now()
+	if lag := l.lag(ticks, now); lag-c.mu.lag > missedTicks*l.c.Heartbeat {
+		c.mu.lag = lag
+		k.MissedTicks(now)
+	}
+	if ticks != c.mu.ticks {
+		c.mu.ticks = ticks
+		k.Ticked(now)
+	}
+}
+
+// lag returns by how much a number of ticks is behind the time.
+func (l *Lessor) lag(ticks int64, now time.Duration) time.Duration {
+	return now - time.Duration(ticks)*l.c.Heartbeat
 }
 
 // resetLocked logs the full TTL of all leases that have a checkpoint. A cluster with a member of upstream must have no

@@ -4,6 +4,7 @@ package lessor
 
 import (
 	"context"
+	"time"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/lease"
@@ -17,6 +18,8 @@ type Config struct {
 	Clock    *Clock
 	Proposer *proposer.Proposer
 	Replica  *replica.Replica
+	// Heartbeat is the time between two ticks of the replica.
+	Heartbeat time.Duration
 	// View returns the published state.
 	View func() *machine.View
 	// Mixed reports whether another member is known to run upstream's etcd.

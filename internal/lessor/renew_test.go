@@ -14,6 +14,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/datadir"
+	"etcd.alt/internal/lease"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/proposer"
 	"etcd.alt/internal/raft"
@@ -61,7 +62,7 @@ func lead(t *testing.T) *leader {
 	})
 	stop := make(chan struct{})
 	p := proposer.New(proposer.Config{Replica: r, View: st.View, FirstID: 1, RequestTimeout: time.Minute, Stop: stop})
-	m.Lessor = New(Config{Clock: clock, Proposer: p, Replica: r, View: st.View, Mixed: m.mixed.Load, Stop: stop})
+	m.Lessor = New(Config{Clock: clock, Proposer: p, Replica: r, Heartbeat: interval, View: st.View, Mixed: m.mixed.Load, Stop: stop})
 	t.Cleanup(func() {
 		close(stop)
 		require.NoError(t, r.Close())
@@ -201,4 +202,28 @@ func TestRenew_OfALeaseThatExpiresMeanwhile(t *testing.T) {
 		_, there := m.c.View().Leases.Get(1)
 		return !there
 	})
+}
+
+// Each stall is shorter than the election timeout.
+func TestRenew_NeedsABarrierAfterMissedTicks(t *testing.T) {
+	for stall, want := range map[time.Duration]lease.Renewal{0: lease.Renewed, 700 * time.Millisecond: lease.LeadershipUnconfirmed} {
+		m := lead(t)
+		m.grant(1, 3600)
+		for i := range 20 {
+			if i == 15 {
+				m.pass(stall)
+			}
+			before := m.c.Replica.Ticks()
+			m.c.Replica.Tick()
+			m.wait(func() bool { return m.c.Replica.Ticks() > before })
+			m.pass(interval)
+		}
+		c := m.c.Clock
+		c.mu.Lock()
+		_, got, _ := c.mu.keeper.Renew(1, c.now())
+		c.mu.Unlock()
+		require.Equal(t, want, got, "after a stall of %v", stall)
+		_, err := m.Renew(t.Context(), 1)
+		require.NoError(t, err)
+	}
 }

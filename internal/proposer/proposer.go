@@ -6,6 +6,7 @@ package proposer
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -150,7 +151,7 @@ func ContextError(ctx context.Context) error {
 	return errs.Canceled
 }
 
-// leaderPause is the pause before AtLeader retries a failed attempt.
+// leaderPause is the pause before AtLeader retries a failed attempt, and between its checks of the leader.
 const leaderPause = 50 * time.Millisecond
 
 // AtLeader runs a request at the leader. It calls here(ctx) if this member leads, and otherwise there(ctx,
@@ -167,7 +168,7 @@ func (p *Proposer) AtLeader(ctx context.Context, here func(context.Context) erro
 		case raft.IsLeader:
 			err = here(ctx)
 		case known && len(leader.PeerURLs) > 0:
-			err = there(ctx, leader.PeerURLs)
+			err = p.whileLeads(ctx, leader.ID, func(ctx context.Context) error { return there(ctx, leader.PeerURLs) })
 		}
 		if err == nil || errors.Is(err, errs.LeaseNotFound) {
 			return err
@@ -183,4 +184,24 @@ func (p *Proposer) AtLeader(ctx context.Context, here func(context.Context) erro
 			return ContextError(ctx)
 		}
 	}
+}
+
+// whileLeads calls ask with a context that also ends when a member no longer leads. A leader that has lost its power or its network
+// resets no connection. A renewal would otherwise wait for it while the next leader revokes the lease.
+func (p *Proposer) whileLeads(ctx context.Context, leader uint64, ask func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	watching.Go(func() {
+		defer cancel()
+		for p.c.Replica.Status().Leader == leader {
+			select {
+			case <-time.After(leaderPause):
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return ask(ctx)
 }

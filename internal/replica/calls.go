@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // calls has the callers of pending proposals by request ID. Only the goroutine that removes a
@@ -14,6 +15,7 @@ type calls struct {
 		// queue has the IDs in the order of their arrival, with the ticks of their timeouts.
 		queue []expiry
 	}
+	failed atomic.Uint64 // see Core.Proposals
 }
 
 type expiry struct {
@@ -42,6 +44,19 @@ func (c *calls) has(id uint64) bool {
 	defer c.mu.Unlock()
 	_, ok := c.mu.byID[id]
 	return ok
+}
+
+// len returns the number of callers that wait.
+func (c *calls) len() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.mu.byID)
+}
+
+// abort counts a proposal as failed, and answers its caller with err. The caller must not be among the calls any more.
+func (c *calls) abort(caller Caller, err error) {
+	c.failed.Add(1)
+	caller.Done(nil, err)
 }
 
 // take removes and returns the caller of id, nil for none.
@@ -77,7 +92,7 @@ func (c *calls) expire(now int64, why func(deadline int64) error) {
 	c.mu.queue = c.mu.queue[:rest]
 	c.mu.Unlock()
 	for _, l := range late {
-		l.caller.Done(nil, why(l.deadline))
+		c.abort(l.caller, why(l.deadline))
 	}
 }
 
@@ -90,7 +105,7 @@ func (c *calls) failUpTo(last uint64, err error) {
 	c.mu.Unlock()
 	for _, e := range failed {
 		if caller := c.take(e.id); caller != nil {
-			caller.Done(nil, err)
+			c.abort(caller, err)
 		}
 	}
 }
@@ -104,7 +119,7 @@ func (c *calls) fail(err error) {
 	for _, e := range queue {
 		if caller, waiting := byID[e.id]; waiting {
 			delete(byID, e.id)
-			caller.Done(nil, err)
+			c.abort(caller, err)
 		}
 	}
 }

@@ -286,7 +286,7 @@ func (r *Core) tick() error {
 	r.expireOrphans()
 	r.calls.expire(r.now, r.timedOut)
 	for _, p := range r.inbox.expired(r.now) {
-		p.caller.Done(nil, r.timedOut(p.deadline))
+		r.calls.abort(p.caller, r.timedOut(p.deadline))
 	}
 	r.reads.tick(r.now)
 	if err := r.upkeep(); err != nil {
@@ -310,7 +310,7 @@ func (r *Core) Finish(failed bool) error {
 	// Requests that were taken from the inbox before a failure come first. Held proposals are
 	// among the calls.
 	for _, p := range append(r.in.proposals, proposals...) {
-		p.caller.Done(nil, errs.Stopped)
+		r.calls.abort(p.caller, errs.Stopped)
 	}
 	for _, c := range append(r.in.reads, readers...) {
 		c.Done(nil, errs.Stopped)

@@ -116,6 +116,13 @@ func (b *inbox) propose(p proposal, patience int64) error {
 	return nil
 }
 
+// proposals returns the number of queued proposals.
+func (b *inbox) proposals() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.mu.proposals)
+}
+
 func (b *inbox) read(c Caller) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -112,6 +112,7 @@ func (r *Core) dropOutdated(proposals []proposal) []proposal {
 		if p.term == 0 || s.IsLeader && s.Term == p.term {
 			return false
 		}
+		r.calls.failed.Add(1)
 		r.refuse(p, errs.ProposalDropped)
 		return true
 	})

@@ -135,6 +135,9 @@ func (r *Replica) ResumeSweep() { r.core.ResumeSweep() }
 // Tick calls Core.Tick.
 func (r *Replica) Tick() { r.core.Tick() }
 
+// Proposals calls Core.Proposals.
+func (r *Replica) Proposals() (pending int, failed uint64) { return r.core.Proposals() }
+
 // Status calls Core.Status.
 func (r *Replica) Status() Status { return r.core.Status() }
 

@@ -13,9 +13,19 @@ import (
 // and c gets no answer.
 func (r *Core) Propose(id uint64, data []byte, c Caller) error {
 	if r.gap.Load() > maxGap {
+		r.calls.failed.Add(1)
 		return errs.TooManyRequests
 	}
-	return r.inbox.propose(proposal{id: id, data: data, caller: c}, r.c.RequestTicks)
+	return r.enqueue(proposal{id: id, data: data, caller: c})
+}
+
+// enqueue puts a proposal into the inbox.
+func (r *Core) enqueue(p proposal) error {
+	err := r.inbox.propose(p, r.c.RequestTicks)
+	if err != nil {
+		r.calls.failed.Add(1)
+	}
+	return err
 }
 
 // maxGap is how many committed entries may wait to be applied before Propose refuses requests.
@@ -26,7 +36,7 @@ const maxGap = 5000
 // errs.ProposalDropped, and the proposal was never logged. Raft itself would forward it to the
 // next leader. The limit maxGap does not apply, because such proposals shrink the state.
 func (r *Core) ProposeInTerm(term, id uint64, data []byte, c Caller) error {
-	return r.inbox.propose(proposal{id: id, data: data, caller: c, term: term}, r.c.RequestTicks)
+	return r.enqueue(proposal{id: id, data: data, caller: c, term: term})
 }
 
 // ProposeChange does the same as Propose for a configuration change, a raftpb.ConfChange with that ID. The limit
@@ -34,7 +44,7 @@ func (r *Core) ProposeInTerm(term, id uint64, data []byte, c Caller) error {
 // is called on the loop's goroutine before each attempt. If it returns an error, c gets that error and nothing
 // was logged.
 func (r *Core) ProposeChange(id uint64, data []byte, allowed func() error, c Caller) error {
-	return r.inbox.propose(proposal{id: id, data: data, caller: c, change: true, allowed: allowed}, r.c.RequestTicks)
+	return r.enqueue(proposal{id: id, data: data, caller: c, change: true, allowed: allowed})
 }
 
 // Read requests a read barrier. When c is called without an error, everything acknowledged

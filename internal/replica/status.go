@@ -35,6 +35,12 @@ func (r *Core) Status() Status { return *r.status.Load() }
 // outdated.
 func (r *Core) Ticks() int64 { return r.ticks.Load() }
 
+// Proposals returns the number of this member's proposals that wait for their answers, and the number of those that have failed since
+// the start. A proposal fails if it times out, is dropped, or meets an overloaded or stopping member.
+func (r *Core) Proposals() (pending int, failed uint64) {
+	return r.inbox.proposals() + r.calls.len(), r.calls.failed.Load()
+}
+
 // CanReadLocally reports whether reads need no barrier at present; see raft.Node.CanReadLocally.
 func (r *Core) CanReadLocally() bool { return r.alone.Load() }
 

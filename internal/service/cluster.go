@@ -145,13 +145,11 @@ func message(m member.Member) *etcdserverpb.Member {
 // it there before the proposal.
 func (s *Service) proposeChange(c *rpc.Call, change *raftpb.ConfChange, err error, allowed func() error, took func(*member.View) bool, reply func()) {
 	if err == nil {
-		s.pending.Add(1)
-		if err = s.offerChange(change, allowed, &changed{s, c.Keep(), took, took(s.c.Machine.View().Members), reply}); err == nil {
-			return
-		}
-		s.pending.Add(-1)
+		err = s.offerChange(change, allowed, &changed{s, c.Keep(), took, took(s.c.Machine.View().Members), reply})
 	}
-	fail(c, err)
+	if err != nil {
+		fail(c, err)
+	}
 }
 
 func (s *Service) offerChange(change *raftpb.ConfChange, allowed func() error, caller interface{ Done(any, error) }) error {
@@ -175,13 +173,8 @@ type changed struct {
 
 // Done implements replica.Caller.
 func (w *changed) Done(_ any, err error) {
-	w.service.pending.Add(-1)
-	lost := isLost(err)
-	if lost && !w.before && w.took(w.service.c.Machine.View().Members) {
-		err, lost = nil, false
-	}
-	if lost {
-		w.service.failed.Add(1)
+	if isLost(err) && !w.before && w.took(w.service.c.Machine.View().Members) {
+		err = nil
 	}
 	if err != nil {
 		fail(w.call, err)

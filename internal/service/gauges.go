@@ -14,10 +14,8 @@ type Gauges struct {
 	Raft           replica.Status
 	Applied        uint64 // index of the newest entry that can be read
 
-	// ProposalsPending counts proposals that are not applied yet. ProposalsFailed counts the
-	// proposals since the start that timed out, were dropped, or failed because the member was
-	// overloaded or stopping.
-	ProposalsPending int64
+	// ProposalsPending and ProposalsFailed are the results of replica.Core.Proposals.
+	ProposalsPending int
 	ProposalsFailed  uint64
 
 	// Promoted counts the learners that this member has promoted as the leader.
@@ -41,20 +39,18 @@ type Gauges struct {
 func (s *Service) Gauges() Gauges {
 	view := s.c.Machine.View()
 	g := Gauges{
-		MemberID:         s.c.MemberID,
-		ClusterVersion:   view.Members.Version,
-		Raft:             s.c.Replica.Status(),
-		Applied:          view.Applied,
-		ProposalsPending: s.pending.Load(),
-		ProposalsFailed:  s.failed.Load(),
-		Revision:         view.Keys.Revision,
-		Compacted:        view.Keys.Compacted,
-		AuthRevision:     view.Auth.Revision,
-		Keys:             view.Keys.Keys(),
-		InUse:            inUse(view),
-		Quota:            int64(s.c.Quota),
-		Alarms:           view.Members.Alarms,
-		LowSpace:         s.c.Space.Low(),
+		MemberID:       s.c.MemberID,
+		ClusterVersion: view.Members.Version,
+		Raft:           s.c.Replica.Status(),
+		Applied:        view.Applied,
+		Revision:       view.Keys.Revision,
+		Compacted:      view.Keys.Compacted,
+		AuthRevision:   view.Auth.Revision,
+		Keys:           view.Keys.Keys(),
+		InUse:          inUse(view),
+		Quota:          int64(s.c.Quota),
+		Alarms:         view.Members.Alarms,
+		LowSpace:       s.c.Space.Low(),
 	}
 	if s.c.Audit != nil {
 		g.AuditDropped = s.c.Audit.Dropped()
@@ -63,6 +59,7 @@ func (s *Service) Gauges() Gauges {
 		g.MemberIDs = append(g.MemberIDs, m.ID)
 		g.Learner = g.Learner || m.ID == s.c.MemberID && m.Learner
 	}
+	g.ProposalsPending, g.ProposalsFailed = s.c.Replica.Proposals()
 	g.Promoted, g.PromotionsRefused = s.promotions.read()
 	g.DiskBytes, g.DiskErr = s.c.Machine.DiskBytes()
 	return g

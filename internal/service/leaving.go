@@ -37,12 +37,16 @@ const (
 	leaveTimeout = 5 * time.Second
 )
 
-// routineRepeat repeats a transaction until it is applied or refused, or the service is closed.
+// routineRepeat repeats a transaction until it is applied or refused, or the service is closed. It also ends in a cluster with a
+// member of upstream. A later call with the same lease takes the key over there without writing it, and may own the lock by now.
 func (k leavingKV) routineRepeat(r *etcdserverpb.TxnRequest) {
 	for {
 		select {
 		case <-time.After(leavePause):
 		case <-k.s.stop:
+			return
+		}
+		if k.s.c.Peers.Mixed() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)

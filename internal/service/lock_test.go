@@ -13,6 +13,7 @@ import (
 
 	"etcd.alt/api/electionpb"
 	"etcd.alt/api/errs"
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/lockpb"
 )
 
@@ -74,6 +75,24 @@ func TestObserve_AtAMemberThatIsCutOff(t *testing.T) {
 		time.Sleep(50 * time.Microsecond) // ticks that pile up count as one
 	}
 	require.EqualError(t, stream.RecvMsg(&electionpb.LeaderResponse{}), status.Error(errs.Status(errs.NoLeader)).Error())
+}
+
+func TestLeaving_IsRepeatedOnlyWithoutMembersOfUpstream(t *testing.T) {
+	for _, mixed := range []bool{false, true} {
+		f := follow(t)
+		f.mixed.Store(mixed)
+		ended := make(chan struct{})
+		f.service.waits.Go(func() {
+			defer close(ended)
+			leavingKV{localKV{s: f.service}}.routineRepeat(&etcdserverpb.TxnRequest{})
+		})
+		select {
+		case <-f.proposed:
+			require.False(t, mixed, "the deletion was repeated")
+		case <-ended:
+			require.True(t, mixed, "the deletion was not repeated")
+		}
+	}
 }
 
 // Close waits for the clean-up that a cancelled Lock has started.

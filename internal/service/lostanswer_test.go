@@ -79,7 +79,7 @@ func newForgetful(t *testing.T) *forgetful {
 		Machine: st, Replica: f.replica, Answers: answers, Users: users, Leases: lessor.NewClock(time.Second, func() time.Duration { return 0 }),
 		Space: space.New(space.Options{FS: vfs.NewMem()}), MemberID: 1, FirstID: 1000, MaxRequestBytes: 1 << 20, MaxTxnOps: 128, RequestTimeout: time.Minute,
 		Watch: WatchConfig{ElectionTimeout: 10 * time.Millisecond},
-		Peers: Peers{Promote: func(context.Context, []string, uint64, string) error { return f.promote() }},
+		Peers: Peers{Mixed: func() bool { return false }, Promote: func(context.Context, []string, uint64, string) error { return f.promote() }},
 	})
 	server, err := rpc.NewServer(rpc.Options{Methods: f.service.Methods(), NewState: access.NewConnState, Ended: f.service.Ended, OnBurstHandled: f.service.Kick})
 	require.NoError(t, err)

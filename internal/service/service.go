@@ -56,6 +56,8 @@ type Config struct {
 	Leases *lessor.Clock
 	// RequestTimeout limits requests to the leader.
 	RequestTimeout time.Duration
+	// Heartbeat is the time between two ticks of the replica.
+	Heartbeat time.Duration
 	// Space watches the free disk space.
 	Space *space.Watch
 	// Watch has the settings of watches.
@@ -101,10 +103,7 @@ type Service struct {
 	workers  workers
 	raising  atomic.Bool // the proposal of this member's NOSPACE alarm is pending
 
-	pending atomic.Int64  // proposals that are not applied yet
-	failed  atomic.Uint64 // proposals that ended with an error for which isLost reports true
-	counts  *counts
-
+	counts       *counts
 	promotions   promotions
 	watches      *watches
 	keepAlives   keepAlives
@@ -133,7 +132,7 @@ func New(c Config) *Service {
 	s.snapshots, s.hashes = make(chan struct{}, maxSnapshots), make(chan struct{}, maxHashes)
 	s.proposer = proposer.New(proposer.Config{Replica: c.Replica, View: c.Machine.View, FirstID: c.FirstID, RequestTimeout: c.RequestTimeout, Stop: s.stop})
 	s.lessor = lessor.New(lessor.Config{
-		Clock: c.Leases, Proposer: s.proposer, Replica: c.Replica, View: c.Machine.View, Mixed: c.Peers.Mixed,
+		Clock: c.Leases, Proposer: s.proposer, Replica: c.Replica, Heartbeat: c.Heartbeat, View: c.Machine.View, Mixed: c.Peers.Mixed,
 		Renew: c.Peers.Renew, TimeToLive: c.Peers.TimeToLive, Stop: s.stop,
 	})
 	s.access = access.New(access.Config{
@@ -312,7 +311,6 @@ type proposed struct {
 
 // Done implements replica.Caller.
 func (p *proposed) Done(result any, err error) {
-	p.service.pending.Add(-1)
 	p.service.noteProposal(p.call, p.what.kind, err)
 	if p.service.authChanged(err, p.by) {
 		p.service.workers.do(p.call, p.retry)
@@ -384,9 +382,7 @@ func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, 
 		fail(c, errs.RequestTooLarge)
 		return
 	}
-	s.pending.Add(1)
 	if err := s.c.Replica.Propose(id, data, &proposed{s, c.Keep(), answer, what, message, by}); err != nil {
-		s.pending.Add(-1)
 		s.noteProposal(c, what.kind, err)
 		fail(c, err)
 	}
@@ -395,9 +391,6 @@ func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, 
 // noteProposal counts a finished proposal. A proposal that the state machine rejected counts as successful.
 func (s *Service) noteProposal(c *rpc.Call, kind machine.Kind, err error) {
 	lost := err != nil && isLost(err)
-	if lost {
-		s.failed.Add(1)
-	}
 	s.counts.proposals[kind].of(!lost).Observe(0, c.Now()-c.StartTime())
 }
 

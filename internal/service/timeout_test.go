@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,6 +57,7 @@ func TestTimeout_ClientsGetTheLikelyReason(t *testing.T) {
 			failed := make(chan error, 1)
 			go func() { failed <- c.call(t.Context(), f.conn) }()
 			<-f.proposed
+			require.EqualValues(t, 1, f.service.Gauges().ProposalsPending)
 			c.then(f)
 			var err error
 			for err == nil {
@@ -67,8 +69,34 @@ func TestTimeout_ClientsGetTheLikelyReason(t *testing.T) {
 			}
 			require.Equal(t, c.code, status.Code(err))
 			require.Equal(t, c.want, status.Convert(err).Message())
+			g := f.service.Gauges()
+			require.Zero(t, g.ProposalsPending)
+			require.EqualValues(t, 1, g.ProposalsFailed)
 		})
 	}
+}
+
+// The leader neither answers nor closes its connections.
+func TestRenewal_GoesToTheNextLeaderWithoutATimeout(t *testing.T) {
+	f, asked := follow(t), make(chan struct{})
+	f.renew = func(ctx context.Context, url string) (int64, error) {
+		if url == "http://127.0.0.1:3" {
+			return 60, nil
+		}
+		close(asked)
+		<-ctx.Done()
+		return 0, ctx.Err()
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	renewed := make(chan error, 1)
+	go func() {
+		_, err := f.service.lessor.Renew(ctx, 7)
+		renewed <- err
+	}()
+	<-asked
+	f.heartbeat(3, 3)
+	require.NoError(t, <-renewed)
 }
 
 // follower is a member that serves clients and follows member 2.
@@ -79,6 +107,9 @@ type follower struct {
 	conn     *grpc.ClientConn
 	proposed chan struct{} // holds something once a proposal was sent to the leader
 	lost     chan bool     // holds something once the leader is not connected any more
+	mixed    atomic.Bool   // another member runs upstream's etcd
+	// renew answers a renewal that was forwarded to a peer URL.
+	renew func(ctx context.Context, url string) (ttl int64, err error)
 }
 
 func follow(t *testing.T) *follower {
@@ -112,6 +143,7 @@ func follow(t *testing.T) *follower {
 	s := New(Config{
 		Machine: st, Replica: f.replica, Answers: answers, Users: access.NewUsers(), Leases: leases, Space: space.New(space.Options{FS: vfs.NewMem()}), MemberID: 1, FirstID: 1000,
 		MaxRequestBytes: 1 << 20, MaxTxnOps: 128, RequestTimeout: time.Minute,
+		Peers: Peers{Mixed: f.mixed.Load, Renew: func(ctx context.Context, urls []string, _ int64) (int64, error) { return f.renew(ctx, urls[0]) }},
 	})
 	f.service = s
 	server, err := rpc.NewServer(rpc.Options{Methods: s.Methods(), NewState: access.NewConnState, Ended: s.Ended, OnBurstHandled: s.Kick})
