@@ -27,7 +27,7 @@ func (m *Member) assemble(began time.Time) error {
 	}
 	answers := service.NewAnswers()
 	m.replica = m.newReplica(node, answers, began)
-	m.service = m.newService(answers, began)
+	m.service = m.newService(answers)
 	return nil
 }
 
@@ -83,7 +83,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		Log:            d.Log,
 		State:          m.counts.Machine(m.state, c.WarningApplyDuration, m.slowApplies()),
 		OnAnswered:     answers.Flush,
-		FirstRead:      proposer.FirstRequestID(d.Identity.MemberID, began.UnixMilli()),
+		FirstRead:      proposer.FirstRequestID(d.Identity.MemberID),
 		Now:            func() time.Duration { return time.Since(began) },
 		Send:           m.send(),
 		Connected:      func(id uint64) bool { return !m.peers.transport.ActiveSince(id).IsZero() },
@@ -108,7 +108,7 @@ func (m *Member) send() func([]*raftpb.Message) {
 	return m.peers.transport.Send
 }
 
-func (m *Member) newService(answers *service.Answers, began time.Time) *service.Service {
+func (m *Member) newService(answers *service.Answers) *service.Service {
 	c, d := m.config, m.state.Data
 	return service.New(service.Config{
 		Users:           m.users,
@@ -123,7 +123,7 @@ func (m *Member) newService(answers *service.Answers, began time.Time) *service.
 		Answers:         answers,
 		ClusterID:       d.Identity.ClusterID,
 		MemberID:        d.Identity.MemberID,
-		FirstID:         proposer.FirstRequestID(d.Identity.MemberID, began.UnixMilli()),
+		FirstID:         proposer.FirstRequestID(d.Identity.MemberID),
 		MaxRequestBytes: int(c.MaxRequestBytes),
 		MaxTxnOps:       int(c.MaxTxnOps),
 		Quota:           c.quota(),

@@ -210,10 +210,8 @@ func (m *Member) raiseCorrupt(ctx context.Context, id uint64) error {
 
 // proposeAlarm raises or disarms an alarm through the log.
 func (m *Member) proposeAlarm(ctx context.Context, action etcdserverpb.AlarmRequest_AlarmAction, alarm member.Alarm) error {
-	// The service's request IDs count up by one from the member's start time. The service would have to
-	// average 256,000 requests a second to collide with this ID, which is made from the present time.
 	r := &etcdserverpb.InternalRaftRequest{
-		Header: &etcdserverpb.RequestHeader{ID: proposer.FirstRequestID(m.state.Data.Identity.MemberID, time.Now().UnixMilli())},
+		Header: &etcdserverpb.RequestHeader{ID: proposer.FirstRequestID(m.state.Data.Identity.MemberID)},
 		Alarm:  &etcdserverpb.AlarmRequest{Action: action, MemberID: alarm.MemberID, Alarm: alarm.Type},
 	}
 	data, err := r.MarshalVT()

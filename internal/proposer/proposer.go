@@ -6,6 +6,7 @@ package proposer
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,11 +44,11 @@ func New(c Config) *Proposer {
 	return p
 }
 
-// FirstRequestID returns the initial value of the request ID counter: the low two bytes of the
-// member ID, five bytes of milliseconds, and a zero byte. That makes collisions with other
-// members, and with earlier runs of this one, unlikely.
-func FirstRequestID(memberID uint64, unixMilli int64) uint64 {
-	return memberID<<48 | uint64(unixMilli)<<24>>16
+// FirstRequestID returns the initial value of the request ID counter: the low two bytes of the member ID, and
+// 47 random bits. Results find their callers by the ID, and leases get such IDs. The time would not do in place of
+// the random bits: two members may have the same low bytes and start together, and a clock may be set back.
+func FirstRequestID(memberID uint64) uint64 {
+	return memberID<<48 | rand.Uint64()>>17
 }
 
 // NewID returns a new request ID.
