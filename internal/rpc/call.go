@@ -417,6 +417,9 @@ func (c *Conn) expireLocked(call *Call) {
 		c.resetFrameLocked(call.id, http2.ErrCodeNo)
 		c.closeLocked(call)
 	case call.answered || call.headersSent:
+		if l := c.local; l != nil && l.failure == nil { // the reset drops messages, even if the handler has succeeded
+			l.failure = status.New(codes.DeadlineExceeded, "context deadline exceeded")
+		}
 		c.resetLocked(call, http2.ErrCodeCancel, codes.DeadlineExceeded)
 	default:
 		call.answered = true

@@ -175,6 +175,43 @@ func TestLocalCalls(t *testing.T) {
 	})
 }
 
+// The handler has succeeded, but the deadline passes before its last message is read.
+func TestLocalCall_FailsIfItsDeadlineDropsMessages(t *testing.T) {
+	ended := make(chan error, 1)
+	h := localDoor(t, func(_ http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), 200*time.Millisecond)
+		defer cancel()
+		l, err := Local(r.WithContext(ctx), "/test.S/Short", nil)
+		if err == nil {
+			defer l.Close()
+			_ = l.Send(nil) // Recv returns the error, too
+			l.CloseSend()
+			for closed := false; !closed; time.Sleep(time.Millisecond) {
+				l.c.mu.Lock()
+				closed = l.call.closed
+				l.c.mu.Unlock()
+			}
+			_, err = l.Recv(upTo1MB)
+		}
+		ended <- err
+	}, func(o *Options) {
+		o.Methods = append(o.Methods, Method{Path: "/test.S/Short", Stream: func(_ context.Context, s *Stream) error {
+			return s.SendSized(1, func(w *SizedWriter) error {
+				_, err := w.Write([]byte("s"))
+				return err
+			})
+		}})
+	})
+	res, err := http.Get("http://" + h.addr + "/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	res.Body.Close()
+	if err := <-ended; status.Code(err) != codes.DeadlineExceeded {
+		t.Error(err)
+	}
+}
+
 func TestLocalCallsEndWithTheServer(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan error, 1)
 	h := localDoor(t, func(w http.ResponseWriter, r *http.Request) {
