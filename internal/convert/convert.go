@@ -271,8 +271,9 @@ func (c *conversion) convert() (err error) {
 			return checkTail(v, enabled, log.Entries)
 		})
 		// Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index or
-		// another cluster. If the log has not committed the entry, a later leader may have replaced it.
-		if a.Term < log.Term || log.Term != 0 && log.Committed >= a.Index {
+		// another cluster. If the log has not committed the entry, a later leader may have replaced it. No term of this cluster is
+		// above that of the HardState.
+		if a.Term < log.Term || log.Term != 0 && (log.Committed >= a.Index || a.Term > log.HardState.GetTerm()) {
 			a.Term = log.Term
 		}
 		return a, err

@@ -368,6 +368,13 @@ func TestFromUpstream_LeavesWhatItCannotConvert(t *testing.T) {
 
 // Upstream 3.4 advances the index in the database, and leaves the term as ToUpstream wrote it.
 func TestFromUpstream_PrefersTheTermOfTheLog(t *testing.T) {
+	t.Run("a later term", func(t *testing.T) { convertWithTerm(t, 5, 0) })
+	t.Run("an earlier term, and a commit that was not synced", func(t *testing.T) { convertWithTerm(t, 1, 1) })
+}
+
+// convertWithTerm converts a database with the term 2. The log has its last entry with another term, and a commit index that is
+// lower than that entry by uncommitted.
+func convertWithTerm(t *testing.T, term, uncommitted uint64) {
 	fs := left(t, "stopped")
 	require.NoError(t, convert(fs))
 	require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.4.0"))
@@ -379,13 +386,13 @@ func TestFromUpstream_PrefersTheTermOfTheLog(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 2, log.Term, "the term that was also written to the database")
 
-	log.Entries = []*raftpb.Entry{{Index: &index, Term: proto.Uint64(5)}}
-	log.HardState.Term = proto.Uint64(5)
-	require.NoError(t, upstream.WriteLog(fs, dir, log, &raftpb.SnapshotMetadata{Index: proto.Uint64(index - 1), Term: proto.Uint64(2)}))
+	log.Entries = []*raftpb.Entry{{Index: &index, Term: &term}}
+	log.HardState.Term, log.HardState.Commit = &term, proto.Uint64(index-uncommitted)
+	require.NoError(t, upstream.WriteLog(fs, dir, log, &raftpb.SnapshotMetadata{Index: proto.Uint64(index - 1), Term: proto.Uint64(1)}))
 	require.NoError(t, convert(fs))
 	d := open(t, fs).Data
-	require.EqualValues(t, 5, d.Applied.Term)
-	require.Equal(t, wal.Position{Index: index, Term: 5}, d.Recovered.Prev)
+	require.Equal(t, term, d.Applied.Term)
+	require.Equal(t, wal.Position{Index: index, Term: term}, d.Recovered.Prev)
 }
 
 // The folder of an earlier conversion in the same direction does not show that this conversion has moved the old data.
