@@ -94,3 +94,24 @@ func TestMirror_VerifiesADestinationWithAuthorities(t *testing.T) {
 	cmd := process("--endpoints http://" + source.Addr().String() + " --insecure-skip-tls-verify make-mirror --dest-cacert " + other + " https://" + destination.Addr().String())
 	signalAfter(t, cmd, "unknown authority")
 }
+
+func TestMirror_SkipsAnEmptyKeyAndWrapsNoSinglePut(t *testing.T) {
+	destination, methods := listen(t), make(chan string, 2)
+	fakeMember(t, func(method string) (proto.Message, error) {
+		methods <- method
+		return &client.PutResponse{Header: header(1)}, nil
+	}, destination)
+	to, err := client.New(t.Context(), client.Config{Endpoints: []string{destination.Addr().String()}})
+	require.NoError(t, err)
+	defer to.Close()
+	var warnings bytes.Buffer
+	m := &mirror{to: to, prefix: "app/", rename: true, maxOps: 128, warnings: &warnings}
+	put := func(key string) change { return m.put(&client.KeyValue{Key: []byte(key)}) }
+
+	require.NoError(t, m.write(t.Context(), []change{put("app/"), put("app/a")}))
+	require.Equal(t, "Put", <-methods)
+	require.Contains(t, warnings.String(), `skipping the key "app/"`)
+	require.NoError(t, m.write(t.Context(), []change{put("app/a"), put("app/b")}))
+	require.Equal(t, "Txn", <-methods)
+	require.EqualValues(t, 3, m.copied.Load())
+}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -52,6 +54,7 @@ type mirror struct {
 	copied    atomic.Int64
 	next      int64     // all changes before this revision were written; 0 if there is none
 	bar       *progress // progress of the initial copy
+	warnings  io.Writer
 }
 
 // destination has the flags for the cluster that receives the keys.
@@ -71,7 +74,7 @@ Leases are not copied. A key that the destination also has is overwritten, and l
 its lease there. Other keys of the destination are kept.`,
 	}
 	f := cmd.Flags()
-	m := &mirror{}
+	m := &mirror{warnings: t.stderr}
 	var to destination
 	f.StringVar(&m.prefix, "prefix", "", "copy only keys with this prefix")
 	f.StringVar(&m.newPrefix, "dest-prefix", "", "prefix at the destination in place of --prefix")
@@ -226,7 +229,12 @@ func (m *mirror) name(key []byte) string {
 	return m.newPrefix + strings.TrimPrefix(string(key), m.prefix)
 }
 
+// write makes changes at the destination. It skips a key that has no name there. It may overwrite the slice.
 func (m *mirror) write(ctx context.Context, changes []change) error {
+	if i := slices.IndexFunc(changes, func(c change) bool { return c.key == "" }); i >= 0 {
+		fmt.Fprintf(m.warnings, "Warning: skipping the key %q, which is empty without its prefix\n", m.prefix)
+		changes = slices.Delete(changes, i, i+1)
+	}
 	for len(changes) > 0 {
 		var ops []client.Op
 		for size := 0; len(ops) < min(len(changes), m.maxOps); {
@@ -236,8 +244,12 @@ func (m *mirror) write(ctx context.Context, changes []change) error {
 			}
 			ops = append(ops, next.op)
 		}
-		if _, err := m.to.Txn().Then(ops...).Commit(ctx); err != nil {
-			return fmt.Errorf("write to the destination: %w", err)
+		op := ops[0] // a transaction around the largest put would be too large
+		if len(ops) > 1 {
+			op = client.OpTxn(nil, ops, nil)
+		}
+		if _, err := m.to.Do(ctx, op); err != nil {
+			return fmt.Errorf("write to the destination, beginning with the key %.100q: %w", changes[0].key, err)
 		}
 		m.copied.Add(int64(len(ops)))
 		changes = changes[len(ops):]
