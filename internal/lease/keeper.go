@@ -283,7 +283,7 @@ func (k *Keeper) MissedTicks(now time.Duration) {
 	k.confirmed, k.missed = min(k.confirmed, k.proven), now
 }
 
-// mayBeReplaced reports whether Ticked was not called for an election timeout, or for leastDoubt
+// mayBeReplaced reports whether no tick or barrier has confirmed the leadership for an election timeout, or for leastDoubt
 // if that is longer. Only ConfirmLeader clears that state: a later tick proves nothing.
 func (k *Keeper) mayBeReplaced(now time.Duration) bool {
 	return now-k.confirmed > max(k.pace.Extension, leastDoubt)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/codes"
@@ -186,11 +187,7 @@ func TestLocalCall_FailsIfItsDeadlineDropsMessages(t *testing.T) {
 			defer l.Close()
 			_ = l.Send(nil) // Recv returns the error, too
 			l.CloseSend()
-			for closed := false; !closed; time.Sleep(time.Millisecond) {
-				l.c.mu.Lock()
-				closed = l.call.closed
-				l.c.mu.Unlock()
-			}
+			assert.Eventually(t, func() bool { l.c.mu.Lock(); defer l.c.mu.Unlock(); return l.call.closed }, time.Minute, time.Millisecond)
 			_, err = l.Recv(upTo1MB)
 		}
 		ended <- err

@@ -14,7 +14,10 @@ import (
 func TestApply_LimitsTheCopiedValuesOfABatch(t *testing.T) {
 	s := joining(t, 1, 1)
 	var batches []int
-	s.options.Applied = func(entries []*raftpb.Entry) { batches = append(batches, len(entries)) }
+	s.options.Applied = func(entries []*raftpb.Entry) {
+		batches = append(batches, len(entries))
+		require.Equal(t, entries[len(entries)-1].GetIndex(), s.View().Applied, "each batch has its own applied index")
+	}
 	var entries []*raftpb.Entry
 	var want, answered []uint64
 	for id := uint64(1); id <= 20; id++ {
