@@ -23,6 +23,7 @@ import (
 	"etcd.alt/internal/descriptors"
 	"etcd.alt/internal/listen"
 	"etcd.alt/internal/rpc"
+	"etcd.alt/internal/socket"
 	"etcd.alt/internal/srv"
 )
 
@@ -237,7 +238,7 @@ func (s *settings) serve(ctx context.Context, p *Proxy, roster *Roster, cluster 
 	}
 	address := l.Addr()
 	if clientTLS != nil {
-		l = tls.NewListener(l, clientTLS)
+		l = tls.NewListener(socket.Listener(l), clientTLS)
 	}
 	failed := make(chan error, 2)
 	if s.metricsAddr != "" {

@@ -65,6 +65,9 @@ type counted struct {
 	once  sync.Once
 }
 
+// NetConn returns the connection below, for socket.Gather.
+func (c *counted) NetConn() net.Conn { return c.Conn }
+
 // Close implements net.Conn.
 func (c *counted) Close() error {
 	err := c.Conn.Close()

@@ -3,12 +3,15 @@ package peer
 import (
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"strconv"
 	"time"
 
 	"go.uber.org/zap"
+
+	"etcd.alt/internal/socket"
 )
 
 const (
@@ -25,8 +28,8 @@ const (
 type outgoing struct {
 	link  *link
 	kind  kind
-	conn  *impatient
-	end   net.Conn // the connection below TLS, closed directly to skip close_notify
+	conn  io.Writer // fails if the other member stops reading
+	end   net.Conn  // the connection below TLS, closed directly to skip close_notify
 	enc   encoder
 	queue *queue
 	buf   []byte // room for the head of a chunk, then its content
@@ -36,6 +39,9 @@ func newOutgoing(l *link, k kind, conn net.Conn) *outgoing {
 	o := &outgoing{link: l, kind: k, conn: &impatient{Conn: conn, write: l.t.timing.idle}, end: conn, queue: newQueue(streamMessages, l.t.cfg.queueBytes())}
 	if c, ok := conn.(*tls.Conn); ok {
 		o.end = c.NetConn()
+	}
+	if w, ok := socket.Gather(conn, l.t.timing.idle); ok {
+		o.conn = w
 	}
 	if k == streamMsgApp {
 		o.enc = &msgappEncoder{}

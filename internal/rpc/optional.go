@@ -40,6 +40,9 @@ type rewound struct {
 	ahead []byte
 }
 
+// NetConn returns the connection below, for socket.Gather.
+func (c *rewound) NetConn() net.Conn { return c.Conn }
+
 // Read implements net.Conn.
 func (c *rewound) Read(p []byte) (int, error) {
 	if len(c.ahead) == 0 {

@@ -2,8 +2,11 @@ package rpc
 
 import (
 	"errors"
+	"io"
 	"os"
 	"time"
+
+	"etcd.alt/internal/socket"
 )
 
 // outbox has the output of a connection, and the client's windows. Conn.mu guards it.
@@ -154,12 +157,7 @@ func (c *Conn) startWriterLocked() {
 // Server.Close waits for it.
 func (c *Conn) routineWrite() {
 	defer c.s.wg.Done()
-	// Each piece has WriteStall to be written. A TLS write cannot be continued after a timeout, so
-	// TLS pieces are small. A plain write is continued if it has sent any bytes.
-	piece := 64 << 10
-	if c.raw == nil {
-		piece = 16 << 10
-	}
+	w, piece := c.blockingWriter()
 	o := &c.mu.out
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -182,7 +180,7 @@ func (c *Conn) routineWrite() {
 		o.writing = true
 		c.mu.Unlock()
 		c.nc.SetWriteDeadline(time.Now().Add(c.s.limits.WriteStall))
-		n, err := c.stream.Write(b)
+		n, err := w.Write(b)
 		c.mu.Lock()
 		o.writing = false
 		o.sending = o.sending[n:]
@@ -192,6 +190,18 @@ func (c *Conn) routineWrite() {
 		}
 		c.roomNowLocked()
 	}
+}
+
+// blockingWriter returns the writer for routineWrite, and the size of its pieces. A write of crypto/tls cannot be continued
+// after a timeout, so each of its pieces must pass within WriteStall. The other writers only have to make progress.
+func (c *Conn) blockingWriter() (w io.Writer, piece int) {
+	if c.raw != nil {
+		return c.raw, 64 << 10
+	}
+	if w, ok := socket.Gather(c.nc, c.s.limits.WriteStall); ok {
+		return w, socket.GatherBytes
+	}
+	return c.nc, 16 << 10
 }
 
 // roomNowLocked wakes the goroutines that wait for a smaller output buffer.

@@ -2,7 +2,11 @@
 
 package socket
 
-import "net"
+import (
+	"io"
+	"net"
+	"time"
+)
 
 // Socket is the socket of a connection. This platform has none that can be written without blocking.
 type Socket struct{ net.Conn }
@@ -15,3 +19,6 @@ func (*Socket) Try([]byte) (int, error) { return 0, nil }
 
 // Wrap returns the connection unchanged.
 func Wrap(nc net.Conn) net.Conn { return nc }
+
+// Gather returns no writer.
+func Gather(net.Conn, time.Duration) (w io.Writer, ok bool) { return nil, false }

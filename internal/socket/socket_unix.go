@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 )
 
@@ -89,10 +90,16 @@ func (s *Socket) Read(b []byte) (int, error) {
 func (s *Socket) Write(b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
 		var n int
-		n, err = s.out.run(s.rc.Write, b[written:], true)
+		n, err = s.writeSome(b[written:])
 		written += n
 	}
-	return written, named("write", err)
+	return written, err
+}
+
+// writeSome waits until the socket accepts at least one byte.
+func (s *Socket) writeSome(b []byte) (int, error) {
+	n, err := s.out.run(s.rc.Write, b, true)
+	return n, named("write", err)
 }
 
 // named adds the name of the system call that has failed.
@@ -107,6 +114,11 @@ func named(call string, err error) error {
 type conn struct {
 	*net.TCPConn
 	socket *Socket
+	// writing keeps the records of TLS in order. A read of crypto/tls may write, too: an alert, or the answer to a key update.
+	writing struct {
+		sync.Mutex
+		held *[]byte // see hold; nil if Write sends at once
+	}
 }
 
 // Wrap returns a TCP connection that uses its Socket, and any other connection unchanged.
@@ -119,11 +131,19 @@ func Wrap(nc net.Conn) net.Conn {
 	if !ok {
 		return nc
 	}
-	return &conn{t, s}
+	return &conn{TCPConn: t, socket: s}
 }
 
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) { return c.socket.Read(b) }
 
 // Write implements net.Conn.
-func (c *conn) Write(b []byte) (int, error) { return c.socket.Write(b) }
+func (c *conn) Write(b []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	if held := c.writing.held; held != nil {
+		*held = append(*held, b...)
+		return len(b), nil
+	}
+	return c.socket.Write(b)
+}
