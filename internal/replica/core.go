@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -297,11 +298,14 @@ func (r *Core) tick() error {
 }
 
 // Finish writes the parked commit index unless the member has failed, closes the log, and
-// answers all waiting callers with errs.Stopped. All tasks must have come back.
+// answers all waiting callers with errs.Stopped. All tasks must have come back. Unless failed is set,
+// Finish returns the error of a task that has failed since the last turn.
 func (r *Core) Finish(failed bool) error {
 	var err error
 	if !failed {
-		err = r.writeParked()
+		if err = cmp.Or(r.applyFailed, r.inbox.failure()); err == nil {
+			err = r.writeParked()
+		}
 	}
 	if cerr := r.c.Log.Close(); err == nil && !failed {
 		err = cerr

@@ -74,3 +74,18 @@ func TestAppendStage_WritesNothingAfterAFailure(t *testing.T) {
 	require.Zero(t, found.HardState.GetCommit())
 	require.ErrorIs(t, ended, syscall.ENOSPC)
 }
+
+// The loop has ended when the task fails, so only Finish can report the error.
+func TestFinish_ReturnsAFailureOfTheLastTask(t *testing.T) {
+	for name, fail := range map[string]func(*Core){
+		"apply": func(c *Core) {
+			c.c.State = &noting{fail: 1}
+			c.ApplyEntries(&raft.Apply{Entries: []*raftpb.Entry{entryOf(1, 1, nil)}})
+		},
+		"install": func(c *Core) { c.inbox.putInstalled(syscall.EIO) },
+	} {
+		core := newStepped(t).core
+		fail(core)
+		require.Error(t, core.Finish(false), name)
+	}
+}

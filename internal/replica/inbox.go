@@ -245,6 +245,13 @@ func (b *inbox) putInstalled(err error) {
 	b.kick()
 }
 
+// failure returns the error of a failed append or install, or nil.
+func (b *inbox) failure() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.broken
+}
+
 // batch is everything that the loop has taken from the inbox.
 type batch struct {
 	proposals []proposal
