@@ -187,7 +187,7 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 func (l *Lessor) confirmLeadership(ctx context.Context, term uint64, all []Renewal) (leads bool, err error) {
 	c := l.c.Clock
 	began := c.now()
-	if err := l.c.Proposer.CatchUp(ctx); err != nil {
+	if err := l.c.Proposer.Confirm(ctx); err != nil {
 		return false, nil // the caller asks the current leader
 	}
 	c.mu.Lock()

@@ -3,6 +3,7 @@ package lessor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -10,7 +11,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/datadir"
@@ -23,7 +26,7 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// leader is the only member of a cluster. Its clock and its disk belong to the test.
+// leader is member 1 of a cluster. Its clock and its disk belong to the test.
 type leader struct {
 	*Lessor
 	t   *testing.T
@@ -32,10 +35,17 @@ type leader struct {
 	onNow atomic.Pointer[func()]
 	mixed atomic.Bool // another member runs upstream's etcd
 	disk  sync.Mutex  // the log cannot be written while it is held
+	apply sync.Mutex  // the apply stage cannot finish a change of leases while it is held
+	cut   atomic.Bool // the followers answer nothing
 }
 
-func lead(t *testing.T) *leader {
+// lead starts a leader. The test plays its followers, which agree to everything.
+func lead(t *testing.T, followers ...uint64) *leader {
 	t.Helper()
+	var members []member.Member
+	for _, id := range append([]uint64{1}, followers...) {
+		members = append(members, member.Member{ID: id, Name: fmt.Sprint(id), PeerURLs: []string{fmt.Sprint("http://127.0.0.1:", id)}})
+	}
 	m := &leader{t: t}
 	now := func() time.Duration {
 		if f := m.onNow.Swap(nil); f != nil {
@@ -50,8 +60,12 @@ func lead(t *testing.T) *leader {
 		return sync()
 	}
 	st, err := state.Open(state.Options{
-		Data:           datadir.Options{FS: vfs.NewMem(), Path: "data", Log: "data/log", Begin: datadir.NewCluster(1, []member.Member{{ID: 1, Name: "a", PeerURLs: []string{"http://127.0.0.1:1"}}}), WAL: wal.Options{AroundSync: around}},
-		OnLeaseChanges: clock.Applied,
+		Data: datadir.Options{FS: vfs.NewMem(), Path: "data", Log: "data/log", Begin: datadir.NewCluster(1, members), WAL: wal.Options{AroundSync: around}},
+		OnLeaseChanges: func(changes []lease.Change) {
+			clock.Applied(changes)
+			m.apply.Lock()
+			defer m.apply.Unlock()
+		},
 	})
 	require.NoError(t, err)
 	d := st.Data
@@ -59,6 +73,7 @@ func lead(t *testing.T) *leader {
 	require.NoError(t, err)
 	r := replica.New(replica.Config{
 		Node: node, Log: d.Log, State: st, OnAnswered: func() {}, Now: func() time.Duration { return 0 }, OnBecomeLeader: clock.OnBecomeLeader, RequestTicks: 70, RetryTicks: 5, FirstRead: 1,
+		Send: m.answer, Unbounded: func([]byte) bool { return len(followers) > 0 },
 	})
 	stop := make(chan struct{})
 	p := proposer.New(proposer.Config{Replica: r, View: st.View, FirstID: 1, RequestTimeout: time.Minute, Stop: stop})
@@ -68,8 +83,27 @@ func lead(t *testing.T) *leader {
 		require.NoError(t, r.Close())
 		require.NoError(t, st.Close())
 	})
-	<-r.Serving()
+	m.wait(func() bool {
+		if len(followers) > 0 && !r.Status().IsLeader { // a sole voter campaigns at once
+			r.Tick()
+		}
+		return r.Status().Established
+	})
 	return m
+}
+
+// answer replies to the leader's messages as its followers.
+func (m *leader) answer(messages []*raftpb.Message) {
+	for _, one := range messages {
+		reply, ok := map[raftpb.MessageType]raftpb.MessageType{
+			raftpb.MsgPreVote: raftpb.MsgPreVoteResp, raftpb.MsgVote: raftpb.MsgVoteResp, raftpb.MsgApp: raftpb.MsgAppResp, raftpb.MsgHeartbeat: raftpb.MsgHeartbeatResp,
+		}[one.GetType()]
+		if ok && !m.cut.Load() {
+			_ = m.c.Replica.Deliver(&raftpb.Message{ // it fails only after Close
+				Type: &reply, From: one.To, To: one.From, Term: one.Term, Index: new(one.GetIndex() + uint64(len(one.Entries))), Context: one.Context,
+			})
+		}
+	}
 }
 
 func (m *leader) grant(id, ttl int64) {
@@ -226,4 +260,27 @@ func TestRenew_NeedsABarrierAfterMissedTicks(t *testing.T) {
 		_, err := m.Renew(t.Context(), 1)
 		require.NoError(t, err)
 	}
+}
+
+// After missed ticks, a renewal needs a majority. It must not wait for a stalled store, too: the lease would expire.
+func TestRenew_ConfirmsTheLeadershipWithoutTheApplyStage(t *testing.T) {
+	m := lead(t, 2)
+	m.grant(1, 3600)
+	m.pass(2 * time.Second)
+	m.apply.Lock()
+	defer m.apply.Unlock()
+	require.NoError(t, m.c.Proposer.ProposeInTerm(m.c.Replica.Status().Term, &etcdserverpb.InternalRaftRequest{
+		Header: &etcdserverpb.RequestHeader{ID: m.c.Proposer.NewID()}, LeaseGrant: &etcdserverpb.LeaseGrantRequest{ID: 2, TTL: 3600},
+	}, dropped{}))
+	m.c.Replica.Kick()
+	m.wait(func() bool { return m.left(2) > 0 })
+
+	ttl, err := m.RenewHere(t.Context(), 1)
+	require.NoError(t, err)
+	require.EqualValues(t, 3600, ttl)
+
+	m.cut.Store(true)
+	m.pass(2 * time.Second)
+	_, err = m.RenewHere(t.Context(), 1)
+	require.ErrorIs(t, err, errs.NotPrimaryLessor)
 }

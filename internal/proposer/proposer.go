@@ -102,9 +102,12 @@ func (p *Proposer) ProposeInTerm(term uint64, r *etcdserverpb.InternalRaftReques
 
 // Barrier blocks until the published state has all writes that were acknowledged before the
 // call.
-func (p *Proposer) Barrier(ctx context.Context) error {
+func (p *Proposer) Barrier(ctx context.Context) error { return p.await(ctx, p.c.Replica.Read) }
+
+// await makes a request of the replica, and waits for the answer.
+func (p *Proposer) await(ctx context.Context, request func(replica.Caller) error) error {
 	done := make(Waiter, 1)
-	if err := p.c.Replica.Read(done); err != nil {
+	if err := request(done); err != nil {
 		return err
 	}
 	p.c.Replica.Kick()
@@ -123,18 +126,26 @@ type Waiter chan error
 // Done implements replica.Caller.
 func (w Waiter) Done(_ any, err error) { w <- err }
 
-// catchUpTimeout limits CatchUp.
+// catchUpTimeout limits CatchUp and Confirm.
 const catchUpTimeout = time.Second
 
 // CatchUp does the same as Barrier, but waits for at most catchUpTimeout. Errors:
 // errs.TimeoutWaitAppliedIndex, those of ContextError and of Barrier.
-func (p *Proposer) CatchUp(ctx context.Context) error {
+func (p *Proposer) CatchUp(ctx context.Context) error { return p.awaitBriefly(ctx, p.c.Replica.Read) }
+
+// Confirm blocks until a majority has confirmed the leader; see replica.Core.Confirm. Its time limit and its errors are
+// those of CatchUp.
+func (p *Proposer) Confirm(ctx context.Context) error {
+	return p.awaitBriefly(ctx, p.c.Replica.Confirm)
+}
+
+func (p *Proposer) awaitBriefly(ctx context.Context, request func(replica.Caller) error) error {
 	if p.c.Replica.CanReadLocally() {
 		return nil
 	}
 	short, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	err := p.Barrier(short)
+	err := p.await(short, request)
 	switch {
 	case ctx.Err() != nil:
 		return ContextError(ctx)
@@ -169,7 +180,7 @@ func (p *Proposer) AtLeader(ctx context.Context, here func(context.Context) erro
 		case raft.IsLeader:
 			err = here(ctx)
 		case known && len(leader.PeerURLs) > 0:
-			err = p.whileLeads(ctx, leader.ID, func(ctx context.Context) error { return there(ctx, leader.PeerURLs) })
+			err = p.WhileLeads(ctx, leader.ID, func(ctx context.Context) error { return there(ctx, leader.PeerURLs) })
 		}
 		if err == nil || errors.Is(err, errs.LeaseNotFound) {
 			return err
@@ -187,9 +198,9 @@ func (p *Proposer) AtLeader(ctx context.Context, here func(context.Context) erro
 	}
 }
 
-// whileLeads calls ask with a context that also ends when a member no longer leads. A leader that has lost its power or its network
+// WhileLeads calls ask with a context that also ends when a member no longer leads. A leader that has lost its power or its network
 // resets no connection. A renewal would otherwise wait for it while the next leader revokes the lease.
-func (p *Proposer) whileLeads(ctx context.Context, leader uint64, ask func(context.Context) error) error {
+func (p *Proposer) WhileLeads(ctx context.Context, leader uint64, ask func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()

@@ -27,6 +27,9 @@ type reader struct {
 	deadline int64
 }
 
+// confirmation is the Caller of a reader that waits only for the answer to its round.
+type confirmation struct{ Caller }
+
 type barrier struct {
 	index   uint64
 	readers []reader
@@ -55,7 +58,15 @@ func (r *reads) answered(a raft.Read) {
 	if a.ID != r.roundID || len(r.round) == 0 {
 		return
 	}
-	r.barred = append(r.barred, barrier{a.Index, r.round})
+	readers := r.round[:0]
+	for _, rd := range r.round {
+		if _, ok := rd.caller.(confirmation); ok {
+			rd.caller.Done(nil, nil)
+		} else {
+			readers = append(readers, rd)
+		}
+	}
+	r.barred = append(r.barred, barrier{a.Index, readers})
 	r.round = nil
 }
 

@@ -69,6 +69,9 @@ func (r *Replica) TransferToBest() { r.core.TransferToBest() }
 // Read calls Core.Read.
 func (r *Replica) Read(c Caller) error { return r.core.Read(c) }
 
+// Confirm calls Core.Confirm.
+func (r *Replica) Confirm(c Caller) error { return r.core.Confirm(c) }
+
 // Deliver processes a message from another member, as Core.Receive does. If the loop sleeps, the calling
 // goroutine runs the turn itself, including a write to the log and its sync. That goroutine would otherwise
 // be idle, and a handoff to another goroutine adds noticeably to the latency of a write. Later input is left

@@ -51,6 +51,10 @@ func (r *Core) ProposeChange(id uint64, data []byte, allowed func() error, c Cal
 // before this call can be read. Call Kick, as for Propose.
 func (r *Core) Read(c Caller) error { return r.inbox.read(c) }
 
+// Confirm is like Read, but c is called as soon as a majority has confirmed the leader, without a wait for the apply
+// stage. If Status then shows this member as the leader of the same term as before the call, it was that leader.
+func (r *Core) Confirm(c Caller) error { return r.inbox.read(confirmation{c}) }
+
 // Receive queues a message from another member, which must have been checked (see
 // raft.Node.Step). The Core keeps the message. An error means that it was dropped. Call Kick,
 // as for Propose.

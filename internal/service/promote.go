@@ -60,7 +60,8 @@ func (s *Service) promoteAnywhere(ctx context.Context, id uint64, authorization 
 			return err
 		}
 		if leader, known := s.c.Machine.View().Members.Get(s.c.Replica.Status().Leader); known && leader.ID != s.c.MemberID {
-			if err := s.c.Peers.Promote(ctx, leader.PeerURLs, id, authorization); err == nil {
+			forward := func(ctx context.Context) error { return s.c.Peers.Promote(ctx, leader.PeerURLs, id, authorization) }
+			if err := s.proposer.WhileLeads(ctx, leader.ID, forward); err == nil {
 				return s.proposer.Barrier(ctx)
 			} else if known := (*errs.Error)(nil); errors.As(err, &known) {
 				return err // the leader has refused it
