@@ -87,7 +87,7 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 		grpc.WithResolvers(d),
 		grpc.WithDefaultServiceConfig(spread),
 		grpc.WithContextDialer(dial),
-		grpc.WithTransportCredentials(c.credentials(d.secure())),
+		grpc.WithTransportCredentials(countingCredentials{c.credentials(d.secure())}),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.config.DialTimeout}),
 		grpc.WithDefaultCallOptions(
 			grpc.WaitForReady(true),

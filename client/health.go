@@ -36,6 +36,8 @@ type health struct {
 	endpoint string
 	// doubtful is set while the member does not answer or has no leader. Calls prefer others.
 	doubtful atomic.Bool
+	// arrivals counts the reads of data from the member; see leastArrival.
+	arrivals atomic.Uint64
 
 	mu      sync.Mutex
 	streams map[*watchStream]func() // functions that end the gRPC streams of watches
@@ -148,15 +150,19 @@ func (a *attempt) end(err error) error {
 const methodHealth = "/grpc.health.v1.Health/Check"
 
 // isWell reports whether a member answers a health check. If leader is true, the member must also have a leader.
+// If the check times out while data arrives, the member passes, because the reply may wait behind that data.
 func (c *Client) isWell(ctx context.Context, h *health, leader bool) bool {
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, routeKey{}, &route{only: h}), checkTimeout)
 	defer cancel()
 	if leader && !leaderRequired(ctx) {
 		ctx = WithRequireLeader(ctx)
 	}
+	arrivals := h.arrivals.Load()
 	err := translate(ctx, c.conn.Invoke(outgoing(ctx, ""), methodHealth, &healthpb.HealthCheckRequest{}, &healthpb.HealthCheckResponse{}))
 	switch {
-	case errors.Is(err, errs.NoLeader), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled), errors.Is(err, ErrClosed):
+	case errors.Is(err, context.DeadlineExceeded):
+		return h.arrivals.Load() != arrivals
+	case errors.Is(err, errs.NoLeader), errors.Is(err, context.Canceled), errors.Is(err, ErrClosed):
 		return false
 	case errors.Is(err, errs.NotSupportedForLearner):
 		return true

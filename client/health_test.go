@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"net"
 	"os"
@@ -162,6 +163,54 @@ func watchAMemberThatHangs(t *testing.T, calls bool) {
 		require.Len(t, res.Events, 1)
 		require.Equal(t, calls, time.Since(began) < watchCheck)
 	})
+}
+
+// slowConn receives 10 KB a second.
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b[:min(len(b), 1000)])
+	time.Sleep(time.Duration(n) * 100 * time.Microsecond)
+	return n, err
+}
+
+// On a slow link the reply to a check waits behind a large response.
+func TestHealth_AMemberThatSendsDataIsNotSilent(t *testing.T) {
+	event := putAt("k", 15)
+	event.Kv.Value = make([]byte, 500_000)
+	large := func(c *received) error {
+		switch c.method {
+		case methodRange.path:
+			return c.stream.SendMsg(&etcdserverpb.RangeResponse{Header: header(20), Kvs: []*mvccpb.KeyValue{event.Kv}})
+		case methodWatch.path:
+			c.create()
+			c.send(&etcdserverpb.WatchResponse{Header: header(20), Created: true})
+			c.send(&etcdserverpb.WatchResponse{Header: header(20), Events: []*mvccpb.Event{event}})
+			<-c.ctx.Done()
+			return c.ctx.Err()
+		}
+		return well(20)(c)
+	}
+	slow := grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		c, err := dialNear(ctx, address)
+		return slowConn{c}, err
+	})
+	for name, m := range map[string]method{"watch": methodWatch, "range": methodRange} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b := startNear(t, large), startNear(t, large)
+				c := connectTo(t, Config{Endpoints: []string{a.address, b.address}, DialOptions: []grpc.DialOption{slow}})
+				ctx := within(t, 5*time.Minute)
+				if m == methodWatch {
+					require.Len(t, (<-c.Watch(ctx, "k", WithRev(15))).Events, 1)
+				} else {
+					_, err := c.Get(ctx, "k")
+					require.NoError(t, err)
+				}
+				require.Equal(t, 1, a.count(m)+b.count(m))
+			})
+		})
+	}
 }
 
 // All calls of a client that need the next token wait for its login.
