@@ -302,7 +302,7 @@ func (m *Member) askHashes(ctx context.Context, own mvcc.Hash, ask []member.Memb
 // askHash requests a member's hash at own.Revision, and retries while the member lags. ok reports
 // whether the hash is comparable with own.
 func (m *Member) askHash(ctx context.Context, own mvcc.Hash, one member.Member) (hash uint32, ok bool) {
-	for _, url := range one.PeerURLs {
+	for _, url := range m.peers.transport.InUseFirst(one.PeerURLs) {
 		theirs, err := m.peers.client.HashKV(ctx, url, own.Revision)
 		for errors.Is(err, errs.FutureRev) && pause(ctx) {
 			theirs, err = m.peers.client.HashKV(ctx, url, own.Revision)

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"context"
+	"net"
 	"testing"
 	"time"
 
@@ -173,4 +175,23 @@ func TestCorruptionCheck_ComparesAnEmptyStoreButNotItsCompaction(t *testing.T) {
 	require.Empty(t, others)
 	require.True(t, lead.checkHash(t.Context(), 0), "all members were compared")
 	require.Empty(t, corruptMembers(lead))
+}
+
+func TestCorruptionCheck_SkipsASilentPeerURL(t *testing.T) {
+	t.Parallel()
+	members := startAll(t, clusterOf(t, 2))
+	m := members[0]
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer silent.Close()
+	other, _ := m.state.View().Members.Get(members[1].state.Data.Identity.MemberID)
+	other.PeerURLs = append([]string{"http://" + silent.Addr().String()}, other.PeerURLs...)
+	own, _, err := m.service.HashKV(t.Context(), 0)
+	require.NoError(t, err)
+
+	ctx, cancel := context.WithTimeout(t.Context(), hashTimeout)
+	defer cancel()
+	hash, ok := m.askHash(ctx, own, other)
+	require.True(t, ok)
+	require.Equal(t, own.Hash, hash)
 }
