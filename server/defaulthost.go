@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -23,6 +24,17 @@ func (c *Config) advertiseDefaultHost(host func() (netip.Addr, bool)) {
 	if address, ok := host(); ok {
 		c.InitialAdvertisePeerURLs = []url.URL{{Scheme: "http", Host: net.JoinHostPort(address.String(), c.ListenPeerURLs[0].Port())}}
 	}
+}
+
+// advertisesWrongDefault reports whether the advertised peer URL is a default, such as that of advertiseDefaultHost, which the
+// membership does not have. The state must be open.
+func (m *Member) advertisesWrongDefault() bool {
+	c := m.config
+	if !c.Given("listen-peer-urls") || c.Given("initial-advertise-peer-urls") {
+		return false
+	}
+	self, ok := m.state.View().Members.Get(m.state.Data.Identity.MemberID)
+	return ok && !slices.Contains(self.PeerURLs, c.InitialAdvertisePeerURLs[0].String())
 }
 
 // defaultHost returns the first IPv4 address of the interface with the default route. It finds one only on Linux.

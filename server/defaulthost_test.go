@@ -2,6 +2,8 @@ package server
 
 import (
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -31,6 +33,33 @@ func TestDefaultHost_IsAdvertisedForAWildcardListener(t *testing.T) {
 		require.Equal(t, want, advertised(args, true), args)
 		require.Equal(t, unchanged, advertised(args, false), args)
 	}
+}
+
+func TestDefaultHost_YieldsToTheMembership(t *testing.T) {
+	t.Parallel()
+	c := clusterOf(t, 1)[0]
+	published := c.ListenPeerURLs
+	require.NoError(t, start(t, c).Close())
+
+	c, _, err := Parse([]string{"--name", c.Name, "--data-dir", c.DataDir, "--listen-peer-urls=http://0.0.0.0:2380"}, nil, io.Discard)
+	require.NoError(t, err)
+	c.ListenClientURLs, c.SetMemberLocalAddr = mustURLs("http://127.0.0.1:0"), true
+	c.advertiseDefaultHost(func() (netip.Addr, bool) { return netip.MustParseAddr("127.0.0.9"), true })
+	c.ListenPeerURLs = published // the test listens on the loopback only
+	m := start(t, c)
+
+	t.Run("URLs", func(t *testing.T) { require.Equal(t, urlStrings(published), m.ownPeerURLs()) })
+	t.Run("local address", func(t *testing.T) {
+		from := make(chan string, 1)
+		other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			from <- r.RemoteAddr
+			io.WriteString(w, `{"etcdserver":"3.6.0"}`)
+		}))
+		defer other.Close()
+		_, err := m.peers.client.ServerVersion(t.Context(), other.URL)
+		require.NoError(t, err)
+		require.NotContains(t, <-from, "127.0.0.9:")
+	})
 }
 
 func TestDefaultInterface_HasTheLowestMetric(t *testing.T) {

@@ -41,7 +41,7 @@ func (m *Member) ownPeerURLs() []string {
 	self, _ := m.state.View().Members.Get(m.state.Data.Identity.MemberID)
 	advertised := urlStrings(m.config.InitialAdvertisePeerURLs)
 	var urls []string
-	if !slices.Equal(advertised, urlStrings(Default().InitialAdvertisePeerURLs)) {
+	if !slices.Equal(advertised, urlStrings(Default().InitialAdvertisePeerURLs)) && !m.advertisesWrongDefault() {
 		urls = slices.Clone(advertised)
 	}
 	for _, u := range self.PeerURLs {
@@ -71,7 +71,7 @@ func newPeers(m *Member) (*peers, error) {
 		Version:         version.Server,
 		TLS:             dial,
 		DialTimeout:     time.Second + m.config.ElectionTimeout,
-		LocalAddr:       m.config.dialFrom(),
+		LocalAddr:       m.dialFrom(),
 		MaxMessage:      raft.LargestMessage,
 		Logger:          m.logger.Named("peer"),
 		CheckProposal:   pbwire.CheckReplicated,
@@ -87,8 +87,16 @@ func newPeers(m *Member) (*peers, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.client = peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: identity.ClusterID, LocalAddr: m.config.dialFrom()})
+	p.client = peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: identity.ClusterID, LocalAddr: m.dialFrom()})
 	return p, nil
+}
+
+// dialFrom is like Config.dialFrom, for a member with an open state. It ignores a default that the membership does not have.
+func (m *Member) dialFrom() netip.Addr {
+	if m.advertisesWrongDefault() {
+		return netip.Addr{}
+	}
+	return m.config.dialFrom()
 }
 
 // dialFrom returns the address from which a member with --feature-gates SetMemberLocalAddr=true

@@ -88,7 +88,7 @@ func (m *Member) fetchState(ctx context.Context) error {
 		return err
 	}
 	d := m.state.Data
-	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: d.Identity.ClusterID, LocalAddr: m.config.dialFrom()})
+	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: d.Identity.ClusterID, LocalAddr: m.dialFrom()})
 	defer client.Close()
 	for until := time.Now().Add(repairTimeout); ; {
 		why := []error{errors.New("no other member has sent its state")}
