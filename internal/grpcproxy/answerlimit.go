@@ -29,24 +29,30 @@ type answerLimit struct {
 
 func newAnswerLimit(least time.Duration) answerLimit { return answerLimit{least: least, limit: least} }
 
-// open opens a stream. It tries to avoid the last member that timed out, with up to two extra attempts for each other
-// endpoint.
-func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+// open opens a stream. It tries to avoid the last member that timed out.
+func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options ...grpc.CallOption) (up grpc.ClientStream, err error) {
+	up, l.member, err = p.openPreferring(ctx, bidi, path, func(m string) bool { return l.silent == "" || m != l.silent }, options...)
+	return up, err
+}
+
+// openPreferring opens a stream, and returns it with the address of its member. It tries to reach a preferred member, with
+// up to two extra attempts for each other endpoint.
+func (p *Proxy) openPreferring(ctx context.Context, desc *grpc.StreamDesc, path string, preferred func(member string) bool, options ...grpc.CallOption) (grpc.ClientStream, string, error) {
 	// The balancer is round-robin, but concurrent calls also advance it, so allow extra attempts.
 	for left := 2 * (len(p.endpoints()) - 1); ; left-- {
 		attempt, cancel := context.WithCancel(ctx)
-		up, err := p.conn.NewStream(attempt, bidi, path, options...)
+		up, err := p.conn.NewStream(attempt, desc, path, options...)
 		if err != nil {
 			cancel()
-			return nil, err
+			return nil, "", err
 		}
-		l.member = ""
+		member := ""
 		if at, ok := peer.FromContext(up.Context()); ok {
-			l.member = at.Addr.String()
+			member = at.Addr.String()
 		}
-		if l.silent == "" || l.member != l.silent || left <= 0 {
+		if preferred(member) || left <= 0 {
 			context.AfterFunc(ctx, cancel)
-			return up, nil
+			return up, member, nil
 		}
 		cancel()
 	}

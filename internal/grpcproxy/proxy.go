@@ -76,6 +76,7 @@ type Proxy struct {
 	ahead    *semaphore.Weighted // renewals that are repeated in advance; see mostAlone
 	held     atomic.Int64        // bytes of calls that wait for a member
 	seen     atomic.Int64        // the highest revision in an answer
+	checks   sync.Map            // the recent check of each member address, as a func() bool; see routineCheck
 	cache    *cache
 	watches  *watches
 	renewals *renewals

@@ -170,10 +170,13 @@ func (p *Proxy) invoke(ctx context.Context, md metadata.MD, path string, request
 	await(ctx, p.conn)
 	var answer raw
 	ctx = metadata.NewOutgoingContext(ctx, md)
-	if p.isLeased(path, md) {
+	switch {
+	case p.isLeased(path, md):
 		answer, err = p.execute(ctx, path, request)
-	} else {
-		answer, err = p.invokeLed(ctx, path, request)
+	case path == authenticatePath:
+		answer, err = p.invokeLed(ctx, p.invokeWithFailover, path, request)
+	default:
+		answer, err = p.invokeLed(ctx, p.invokeOnce, path, request)
 	}
 	p.cache.changed(path, request, revisionOf(answer))
 	if err != nil {
@@ -183,20 +186,19 @@ func (p *Proxy) invoke(ctx context.Context, md metadata.MD, path string, request
 	return p.outward(path, answer)
 }
 
-// invokeLed makes a unary call on p.conn. As in passing.send, a member without a leader refuses the call, and
+// invokeLed makes a unary call with invoke. As in passing.send, a member without a leader refuses the call, and
 // the next member gets it. That is limited to methods that such a member refuses before they have any effect.
-func (p *Proxy) invokeLed(ctx context.Context, path string, request raw) (answer raw, err error) {
+func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, request raw) (answer raw, err error) {
 	md, _ := metadata.FromOutgoingContext(ctx)
 	if n := len(p.endpoints()); n > 1 && len(md["hasleader"]) == 0 && (quick[path] || path == authenticatePath) {
 		led := metadata.AppendToOutgoingContext(ctx, "hasleader", "true")
 		for range 2 * n {
-			if err = p.conn.Invoke(led, path, request, &answer); !isNoLeader(err) {
+			if answer, err = invoke(led, path, request); !isNoLeader(err) {
 				return answer, err
 			}
 		}
 	}
-	err = p.conn.Invoke(ctx, path, request, &answer)
-	return answer, err
+	return invoke(ctx, path, request)
 }
 
 const authenticatePath = "/etcdserverpb.Auth/Authenticate"

@@ -67,7 +67,7 @@ func (p *Proxy) readable(ctx context.Context) error {
 	defer cancel()
 	request, err := (&etcdserverpb.RangeRequest{Key: []byte("a"), KeysOnly: true}).MarshalVT()
 	if err == nil {
-		_, err = p.invokeLed(ctx, rangePath, request)
+		_, err = p.invokeLed(ctx, p.invokeWithFailover, rangePath, request)
 	}
 	if refused(status.Convert(err)) {
 		return nil

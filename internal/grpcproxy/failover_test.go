@@ -1,0 +1,67 @@
+package grpcproxy
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"etcd.alt/api/errs"
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/client"
+)
+
+func TestFailover_LeavesASilentMember(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	var held atomic.Int64
+	silent := fakeMember(t, func(s grpc.ServerStream) error {
+		held.Add(1)
+		return hangs(s)
+	})
+	p, address := startProxy(t, r.member, func(c *Config) { c.Endpoints = append(c.Endpoints, silent) })
+	c := r.client(address)
+	logIn := func(t *testing.T, ctx context.Context) {
+		_, err := c.Authenticate(ctx, "user", "password")
+		require.ErrorIs(t, err, errs.AuthNotEnabled)
+	}
+	for name, call := range map[string]func(*testing.T, context.Context){
+		"login":               logIn,
+		"login with a leader": func(t *testing.T, ctx context.Context) { logIn(t, client.WithRequireLeader(ctx)) },
+		"health":              func(t *testing.T, ctx context.Context) { require.NoError(t, p.readable(ctx)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(r.ctx, 30*time.Second)
+			defer cancel()
+			for held.Store(0); held.Load() == 0; {
+				call(t, ctx)
+			}
+		})
+	}
+}
+
+// A login may wait long for the hash of its password. Another attempt would add to that load.
+func TestFailover_KeepsASlowLoginAtItsMember(t *testing.T) {
+	t.Parallel()
+	var logins atomic.Int64
+	slow := func(s grpc.ServerStream) error {
+		if path, _ := grpc.MethodFromServerStream(s); path != authenticatePath {
+			return nil
+		}
+		logins.Add(1)
+		time.Sleep(2 * time.Second)
+		return s.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "t"})
+	}
+	a, b := fakeMember(t, slow), fakeMember(t, slow)
+	r := to(t, a)
+	require.NoError(t, r.p.SetEndpoints([]string{a, b}))
+	for logins.Load() != 1 { // on a busy machine a check may time out
+		logins.Store(0)
+		var res etcdserverpb.AuthenticateResponse
+		require.NoError(t, r.conn.Invoke(r.ctx, authenticatePath, &etcdserverpb.AuthenticateRequest{}, &res))
+		require.Equal(t, "t", res.Token)
+	}
+}
