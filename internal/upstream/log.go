@@ -101,7 +101,7 @@ type reader struct {
 	snapshots []uint64
 }
 
-// errTorn marks a partly written record. In the last file it means the end of the log.
+// errTorn marks a record that looks partly written. In the last file it may be the end of the log; see checkEnd.
 var errTorn = errors.New("the record is incomplete")
 
 func (r *reader) file(fs vfs.FS, path string, last bool) error {
@@ -118,7 +118,9 @@ func (r *reader) file(fs vfs.FS, path string, last bool) error {
 	for at := int64(0); ; {
 		size, err := r.record(in, at, info.Size()-at)
 		switch {
-		case err == io.EOF, last && errors.Is(err, errTorn):
+		case last && (err == io.EOF || errors.Is(err, errTorn)):
+			return checkEnd(f, at, info.Size())
+		case err == io.EOF: // the next file begins with the checksum of this one
 			return nil
 		case err != nil:
 			return fmt.Errorf("the record at byte %d is damaged: %w", at, err)
@@ -127,9 +129,56 @@ func (r *reader) file(fs vfs.FS, path string, last bool) error {
 	}
 }
 
+// checkEnd returns an error if the record at the offset at, which is absent or looks torn, was synced. Zeros
+// do not prove a torn write, because values may have them, and damage may cause them.
+func checkEnd(f io.ReaderAt, at, size int64) error {
+	rest := make([]byte, size-at)
+	if _, err := io.ReadFull(io.NewSectionReader(f, at, size-at), rest); err != nil {
+		return err
+	}
+	if provesSync(rest) {
+		return fmt.Errorf("the record at byte %d is damaged: the log continues after it", at)
+	}
+	return nil
+}
+
+// provesSync reports whether b has an entry, a HardState and another record in a row, with chained checksums. A write
+// ends with its HardState, and a write with entries is synced before the next one begins. Other intact records
+// prove nothing, because a power cut may keep any sectors of the last write.
+func provesSync(b []byte) bool {
+	var lastKind uint64
+	var lastSum uint32
+	ended := false // the last record has ended a write with entries
+	for len(b) >= frameBytes {
+		size, padding := parseFrame(b)
+		if b = b[frameBytes:]; size == 0 || size%frameBytes != 0 || size > int64(len(b)) {
+			continue
+		}
+		kind, sum, data, err := parseRecord(b[:size-padding])
+		if err != nil || kind < metadataRecord || kind > snapshotRecord {
+			continue
+		}
+		chained := crc32.Update(lastSum, castagnoli, data) == uint32(sum)
+		if chained && ended {
+			return true
+		}
+		ended = chained && lastKind == entryRecord && kind == stateRecord
+		lastKind, lastSum, b = kind, uint32(sum), b[size:]
+	}
+	return false
+}
+
 // frameBytes is the size of the length field before each record. If the field's top bit is set, the low three
 // bits of its highest byte are the number of padding bytes after the record.
 const frameBytes = 8
+
+// parseFrame decodes the length field at the beginning of b. size includes the padding.
+func parseFrame(b []byte) (size, padding int64) {
+	if b[7]&0x80 != 0 {
+		padding = int64(b[7] & 7)
+	}
+	return int64(binary.LittleEndian.Uint64(b)&(1<<56-1)) + padding, padding
+}
 
 // record reads the record at the offset at, and returns its size, or io.EOF after the last record. left is the number
 // of bytes from that offset to the end of the file.
@@ -141,15 +190,10 @@ func (r *reader) record(in io.Reader, at, left int64) (int64, error) {
 	if _, err := io.ReadFull(in, frame[:]); err != nil {
 		return 0, err
 	}
-	length := binary.LittleEndian.Uint64(frame[:])
-	if length == 0 {
+	if frame == [frameBytes]byte{} {
 		return 0, io.EOF
 	}
-	padding := int64(0)
-	if frame[7]&0x80 != 0 {
-		padding = int64(frame[7] & 7)
-	}
-	size := int64(length&(1<<56-1)) + padding
+	size, padding := parseFrame(frame[:])
 	if size > left-frameBytes {
 		return 0, errTorn
 	}
@@ -180,14 +224,12 @@ func torn(b []byte, at int64) bool {
 	return false
 }
 
-// take parses the content of a record: its type, the running checksum, and its data.
-func (r *reader) take(b []byte) error {
-	var kind, sum uint64
-	var data []byte
+// parseRecord parses the content of a record: its type, the running checksum, and its data.
+func parseRecord(b []byte) (kind, sum uint64, data []byte, err error) {
 	for len(b) > 0 {
 		field, typ, n := protowire.ConsumeTag(b)
 		if n < 0 {
-			return protowire.ParseError(n)
+			return 0, 0, nil, protowire.ParseError(n)
 		}
 		b = b[n:]
 		switch {
@@ -201,9 +243,18 @@ func (r *reader) take(b []byte) error {
 			n = protowire.ConsumeFieldValue(field, typ, b)
 		}
 		if n < 0 {
-			return protowire.ParseError(n)
+			return 0, 0, nil, protowire.ParseError(n)
 		}
 		b = b[n:]
+	}
+	return kind, sum, data, nil
+}
+
+// take checks the content of a record, and adds it to the log.
+func (r *reader) take(b []byte) error {
+	kind, sum, data, err := parseRecord(b)
+	if err != nil {
+		return err
 	}
 	if kind == sumRecord {
 		if r.begun && uint32(sum) != r.sum {

@@ -3,6 +3,7 @@ package upstream
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,4 +49,60 @@ func TestReadLog_NoTermOfADiscardedEntry(t *testing.T) {
 	log, err := ReadLog(fs, ".", 2)
 	require.NoError(t, err)
 	require.Zero(t, log.Term)
+}
+
+// Each of three writes has two entries with zeros in their values, and a HardState. Only the last write can be torn.
+func TestReadLog_DistinguishesDamageFromATornEnd(t *testing.T) {
+	var w writer
+	var starts []int
+	w.record(sumRecord, nil)
+	value := append(bytes.Repeat([]byte{1}, 2048), make([]byte, 2048)...)
+	for index := uint64(1); index <= 6; index++ {
+		starts = append(starts, len(w.b))
+		require.NoError(t, w.message(entryRecord, &raftpb.Entry{Index: &index, Data: value}))
+		if index%2 == 0 {
+			require.NoError(t, w.message(stateRecord, &raftpb.HardState{Commit: &index}))
+		}
+	}
+	for name, damage := range map[string]func(b []byte, at int){
+		"a changed value":  func(b []byte, at int) { b[at+100]++ },
+		"a changed length": func(b []byte, at int) { b[at+5]++ },
+		"a lost sector":    func(b []byte, at int) { clear(b[at/512*512+1024:][:512]) },
+		"a lost length":    func(b []byte, at int) { clear(b[at : at/512*512+512]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			read := func(entry int) (*Log, error) {
+				fs, b := disk.New(), append(bytes.Clone(w.b), make([]byte, 4096)...)
+				damage(b, starts[entry-1])
+				require.NoError(t, fs.WriteFile("0000000000000000-0000000000000000.wal", b))
+				return ReadLog(fs, ".", 0)
+			}
+			for entry := 5; entry <= 6; entry++ {
+				log, err := read(entry)
+				require.NoError(t, err)
+				require.Len(t, log.Entries, entry-1)
+			}
+			for entry := 1; entry <= 3; entry++ {
+				_, err := read(entry)
+				require.ErrorContains(t, err, fmt.Sprintf("the record at byte %d is damaged", starts[entry-1]))
+			}
+		})
+	}
+}
+
+// A HardState that changes only the commit index is not synced, so a torn end may have several writes.
+func TestReadLog_TornEndAfterUnsyncedCommits(t *testing.T) {
+	var w writer
+	w.record(sumRecord, nil)
+	for commit := range uint64(100) {
+		require.NoError(t, w.message(stateRecord, &raftpb.HardState{Commit: &commit}))
+	}
+	require.NoError(t, w.message(entryRecord, &raftpb.Entry{Index: proto.Uint64(101)}))
+	require.NoError(t, w.message(stateRecord, &raftpb.HardState{Commit: proto.Uint64(101)}))
+	clear(w.b[512:1024])
+	fs := disk.New()
+	require.NoError(t, fs.WriteFile("0000000000000000-0000000000000000.wal", w.b))
+	log, err := ReadLog(fs, ".", 100)
+	require.NoError(t, err)
+	require.Empty(t, log.Entries)
 }
