@@ -41,8 +41,19 @@ func (h hanging) less(o hanging) bool {
 
 // View is an immutable set of leases and their keys.
 type View struct {
-	leases *btree.Map[int64, Lease]
-	keys   *btree.BTreeG[hanging]
+	leases  *btree.Map[int64, Lease]
+	keys    *btree.BTreeG[hanging]
+	orphans *btree.BTreeG[hanging] // nil if there are none
+}
+
+// HasOrphans reports whether keys have this lease ID without being attached, because the lease was missing when
+// they were loaded. Only imported data has such keys.
+func (v *View) HasOrphans(id int64) bool {
+	if v.orphans == nil {
+		return false
+	}
+	_, ok := keyFrom(v.orphans, id, "")
+	return ok
 }
 
 // Get returns the lease with an ID.
@@ -112,8 +123,9 @@ const (
 
 // State is the mutable set of leases. It belongs to the state machine.
 type State struct {
-	leases *btree.Map[int64, Lease]
-	keys   *btree.BTreeG[hanging]
+	leases  *btree.Map[int64, Lease]
+	keys    *btree.BTreeG[hanging]
+	orphans *btree.BTreeG[hanging] // see View.HasOrphans; they never affect the result of an entry
 
 	changes []Change // since the last Publish
 	moved   bool     // something has changed since then
@@ -123,9 +135,10 @@ type State struct {
 // newState returns a State without leases.
 func newState() *State {
 	s := &State{
-		leases: &btree.Map[int64, Lease]{},
-		keys:   btree.NewBTreeGOptions(hanging.less, btree.Options{NoLocks: true, Degree: degree}),
-		moved:  true,
+		leases:  &btree.Map[int64, Lease]{},
+		keys:    btree.NewBTreeGOptions(hanging.less, btree.Options{NoLocks: true, Degree: degree}),
+		orphans: btree.NewBTreeGOptions(hanging.less, btree.Options{NoLocks: true, Degree: degree}),
+		moved:   true,
 	}
 	return s
 }
@@ -146,7 +159,7 @@ func (s *State) KeyFrom(id int64, from string) (key string, ok bool) {
 }
 
 // Move moves a key from one lease to another; 0 means none. If the new lease does not exist,
-// the key is only removed from the old one. The key is copied.
+// the key becomes an orphan. The key is copied.
 func (s *State) Move(key string, from, to int64) {
 	if from == to {
 		return
@@ -154,10 +167,16 @@ func (s *State) Move(key string, from, to int64) {
 	if from != 0 {
 		if _, was := s.keys.Delete(hanging{from, key}); was {
 			s.moved = true
+		} else if _, was := s.orphans.Delete(hanging{from, key}); was {
+			s.moved = true
 		}
 	}
-	if _, ok := s.leases.Get(to); ok && to != 0 {
-		s.keys.Set(hanging{to, strings.Clone(key)})
+	if to != 0 {
+		keys := s.keys
+		if _, ok := s.leases.Get(to); !ok {
+			keys = s.orphans
+		}
+		keys.Set(hanging{to, strings.Clone(key)})
 		s.moved = true
 	}
 }
@@ -167,6 +186,9 @@ func (s *State) Move(key string, from, to int64) {
 func (s *State) Publish() (*View, []Change) {
 	if s.moved {
 		s.view = &View{leases: s.leases.Copy(), keys: s.keys.Copy()}
+		if s.orphans.Len() > 0 {
+			s.view.orphans = s.orphans.Copy()
+		}
 		s.moved = false
 	}
 	changes := s.changes

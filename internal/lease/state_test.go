@@ -132,8 +132,7 @@ func TestState_UnchangedIsNotPublished(t *testing.T) {
 	s := newState()
 	first, _ := s.Publish()
 	s.Move("k", 0, 0)
-	s.Move("k", 0, 7) // no such lease
-	s.Move("k", 7, 0)
+	s.Move("k", 7, 0) // no such lease
 	second, _ := s.Publish()
 	require.Same(t, first, second)
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"etcd.alt/api/errs"
@@ -23,14 +25,31 @@ func (s *Service) leaseGrant(c *rpc.Call) {
 	if !decode(c, &r) {
 		return
 	}
+	s.beginGrant(c, r.ID, r.TTL, false)
+}
+
+// errOrphans refuses the ID of a lease that is missing in imported data. A grant does not attach the keys with that
+// ID, but a restart after it does. So members would differ in the keys that the revocation deletes. The grant cannot
+// attach them either, because its result must equal that of other versions.
+var errOrphans = status.Error(codes.FailedPrecondition, "etcdserver: keys of a missing lease have this ID; delete them, or use another ID")
+
+// beginGrant checks and proposes a grant. caughtUp is as for beginPut.
+func (s *Service) beginGrant(c *rpc.Call, id, ttl int64, caughtUp bool) {
 	if !s.hasRoom(machine.CostOfGrant, 0) {
 		fail(c, errs.NoSpace)
 		return
 	}
 	by, err := s.access.CallerPermissions(c)
+	if err == nil && s.c.Machine.View().Leases.HasOrphans(id) {
+		if !caughtUp { // the client may have deleted the keys through another member
+			s.afterBarrier(c, func() { s.beginGrant(c, id, ttl, true) })
+			return
+		}
+		err = errOrphans
+	}
 	payload := c.Payload()
-	if r.ID == 0 && err == nil {
-		r.ID = s.newLeaseID()
+	if id == 0 && err == nil {
+		r := etcdserverpb.LeaseGrantRequest{ID: s.newLeaseID(), TTL: ttl}
 		payload, err = r.MarshalVT()
 	}
 	if err != nil {

@@ -54,6 +54,12 @@ type forgetful struct {
 
 func newForgetful(t *testing.T) *forgetful {
 	t.Helper()
+	return newForgetfulWith(t, func(*Config) {})
+}
+
+// newForgetfulWith calls prepare before member 1 applies entries or serves clients.
+func newForgetfulWith(t *testing.T, prepare func(*Config)) *forgetful {
+	t.Helper()
 	f := &forgetful{t: t, proposed: make(chan struct{}, 1)}
 	members := []member.Member{
 		{ID: 1, Name: "a", PeerURLs: []string{"http://127.0.0.1:1"}},
@@ -71,16 +77,19 @@ func newForgetful(t *testing.T) *forgetful {
 	node, err := raft.New(raft.Config{ID: 1, ElectionTicks: 1000, HeartbeatTicks: 1, Entries: d.Recovered.Entries, HardState: d.Recovered.HardState})
 	require.NoError(t, err)
 	answers := NewAnswers()
+	config := Config{
+		Machine: st, Answers: answers, Users: users, Leases: lessor.NewClock(time.Second, func() time.Duration { return 0 }),
+		Space: space.New(space.Options{FS: vfs.NewMem()}), MemberID: 1, FirstID: 1000, MaxRequestBytes: 1 << 20, MaxTxnOps: 128, RequestTimeout: time.Minute,
+		Watch: WatchConfig{ElectionTimeout: 10 * time.Millisecond},
+		Peers: Peers{Mixed: func() bool { return false }, Promote: func(context.Context, []string, uint64, string) error { return f.promote() }},
+	}
+	prepare(&config)
 	f.replica = replica.New(replica.Config{
 		Node: node, Log: d.Log, State: st, OnAnswered: answers.Flush, Now: func() time.Duration { return 0 }, RequestTicks: 70, RetryTicks: 5, FirstRead: 1,
 		Send: f.receive,
 	})
-	f.service = New(Config{
-		Machine: st, Replica: f.replica, Answers: answers, Users: users, Leases: lessor.NewClock(time.Second, func() time.Duration { return 0 }),
-		Space: space.New(space.Options{FS: vfs.NewMem()}), MemberID: 1, FirstID: 1000, MaxRequestBytes: 1 << 20, MaxTxnOps: 128, RequestTimeout: time.Minute,
-		Watch: WatchConfig{ElectionTimeout: 10 * time.Millisecond},
-		Peers: Peers{Mixed: func() bool { return false }, Promote: func(context.Context, []string, uint64, string) error { return f.promote() }},
-	})
+	config.Replica = f.replica
+	f.service = New(config)
 	server, err := rpc.NewServer(rpc.Options{Methods: f.service.Methods(), NewState: access.NewConnState, Ended: f.service.Ended, OnBurstHandled: f.service.Kick})
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", testmember.FreeAddress(t))
@@ -126,6 +135,12 @@ func (f *forgetful) receive(messages []*raftpb.Message) {
 			f.mu.Unlock()
 			f.send(&raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), Index: proto.Uint64(last), Entries: m.GetEntries()})
 		case raftpb.MsgProp:
+			if m.GetEntries()[0].GetType() == raftpb.EntryNormal {
+				for _, e := range m.GetEntries() {
+					f.append(&raftpb.Entry{Data: e.GetData()})
+				}
+				continue
+			}
 			change := &raftpb.ConfChange{}
 			if err := proto.Unmarshal(m.GetEntries()[0].GetData(), change); err != nil {
 				f.t.Error(err)
