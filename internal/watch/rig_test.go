@@ -3,6 +3,7 @@ package watch
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -191,10 +192,8 @@ func (s *sink) take(messages []byte, n int) {
 		require.Equal(s.t, uint64(3), m.Header.RaftTerm)
 		if s.strict && m.WatchId == -1 && !m.Created {
 			require.NotEmpty(s.t, s.asked)
-			for _, revision := range s.asked {
-				require.GreaterOrEqual(s.t, m.Header.Revision, revision, "progress is behind the question")
-			}
-			s.asked = nil
+			require.GreaterOrEqual(s.t, m.Header.Revision, s.asked[0], "progress is behind the question")
+			s.asked = slices.DeleteFunc(s.asked, func(revision int64) bool { return revision <= m.Header.Revision })
 		}
 		s.queue, s.sizes = append(s.queue, m), append(s.sizes, size)
 		s.bytes += size

@@ -120,6 +120,28 @@ func TestProgress_WaitsForEvents(t *testing.T) {
 	require.Equal(t, []string{"2@2 canceled", "-1@2"}, hear(s))
 }
 
+// The hub stays one revision behind the writes, and the client asks after each write.
+func TestProgress_LaterRequestsDelayNoEarlierOne(t *testing.T) {
+	r := newRig(t)
+	s, stream := r.client(1000)
+	stream.Create(key("a"))
+	require.Equal(t, []string{"0@1 created"}, hear(s))
+	for _, want := range [][]string{nil, {"-1@2"}, {"-1@3"}} {
+		r.put("b", "1")
+		r.publish()
+		stream.Ask()
+		r.hub.Step()
+		require.Equal(t, want, hear(s))
+		r.hub.Take(r.update.Changes())
+	}
+	r.hub.Step()
+	require.Equal(t, []string{"-1@4"}, hear(s))
+	r.put("b", "1")
+	r.commit()
+	r.hub.Step()
+	require.Empty(t, hear(s))
+}
+
 // A watcher with a future start revision gets no earlier events, whether it is live or catches
 // up.
 func TestCreate_WithAFutureRevision(t *testing.T) {

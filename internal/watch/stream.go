@@ -47,8 +47,9 @@ type Stream struct {
 	left    int        // about how many of them are dead
 	behind  bool       // the stream is in the backlog, in CatchUp, or waits for room
 
-	asked     bool // the client waits for a progress response
-	askedAt   int64
+	asked     bool          // the client waits for a progress response
+	askedAt   int64         // the revision that the next progress response must reach
+	askedLast int64         // the revision at the newest progress request
 	ahead     int64         // a watcher's future start revision, which delays the progress response
 	notifiers int           // watchers that want regular progress responses
 	due       time.Duration // time of the next regular progress response
@@ -169,11 +170,15 @@ func (s *Stream) Living() bool {
 }
 
 // Ask requests a progress response. It is sent when all watchers of the stream have reached the
-// present revision. A stream without watchers gets none.
+// present revision. A stream without watchers gets none. A request never delays the response to an earlier one.
+// Requests that this response does not cover share the next one.
 func (s *Stream) Ask() {
 	s.control(func(view *mvcc.View) *control {
 		if s.livingLocked() {
-			s.asked, s.askedAt = true, max(s.askedAt, view.Revision)
+			if !s.asked {
+				s.asked, s.askedAt = true, view.Revision
+			}
+			s.askedLast = view.Revision
 			s.h.mu.asking.add(s)
 		}
 		return nil
@@ -369,8 +374,10 @@ func (s *Stream) answerLocked() bool {
 		}
 		living = true
 	}
-	s.asked, s.askedAt, s.ahead = false, 0, 0
-	h.mu.asking.remove(s)
+	s.asked, s.askedAt, s.ahead = living && at < s.askedLast, s.askedLast, 0
+	if !s.asked {
+		h.mu.asking.remove(s)
+	}
 	if living {
 		s.pushLocked(&control{id: refusedID, revision: at})
 	}
