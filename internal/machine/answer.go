@@ -177,6 +177,5 @@ type Largest struct {
 	changes int64
 }
 
-// Largest returns the largest request of the last Apply. Only the caller of Apply may use the result. Data is nil
-// if the batch had no request.
-func (m *Machine) Largest() Largest { return m.largest }
+// Exceeds reports whether l has made more changes than o, or o has no request.
+func (l Largest) Exceeds(o Largest) bool { return o.Data == nil || l.changes > o.changes }

@@ -74,7 +74,6 @@ type Machine struct {
 	results []Result
 	judged  judged
 	room    mvcc.Room // limits the reads for the answer to the current request
-	largest Largest   // of the last Apply
 	copied  int       // bytes of the values that puts with ignore_value have copied in the running Apply
 
 	sweeps []sweep // compactions with a sweep that a caller may wait for
@@ -203,6 +202,8 @@ type Effects struct {
 	Conf        *raftpb.ConfState
 	// Answers has the requested answers, in the order of the entries.
 	Answers []Answer
+	// Largest is the request with the most changes. It may be kept.
+	Largest Largest
 }
 
 // Answer has the result of the request with this ID, or its error.
@@ -224,7 +225,7 @@ func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool) (*
 	defer m.batch.Discard()
 	// Results are handed out by pointer, so the slab must not grow.
 	m.results = make([]Result, 0, len(entries))
-	m.largest, m.copied = Largest{}, 0
+	m.copied = 0
 	e := &m.effects
 	clear(e.Answers)
 	*e = Effects{Answers: e.Answers[:0]}
@@ -312,11 +313,11 @@ func (m *Machine) applyRequest(e *raftpb.Entry, wanted func(uint64) bool) error 
 	}
 	hang(m.leases, m.keys)
 	m.tally.note(KindOf(r), err)
-	if n := m.keys.Pending(); m.largest.Data == nil || n > m.largest.changes {
-		m.largest = Largest{Data: e.GetData(), changes: n}
+	if l := (Largest{Data: e.GetData(), changes: m.keys.Pending()}); l.Exceeds(m.effects.Largest) {
 		if room != nil && err == nil && len(res.Listings()) == 0 {
-			m.largest.Result = res
+			l.Result = res
 		}
+		m.effects.Largest = l
 	}
 	res.Revision = m.keys.End()
 	if room != nil {

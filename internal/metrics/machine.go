@@ -21,7 +21,8 @@ type Machine struct {
 
 	// The state of the running Apply.
 	began    time.Time
-	took     time.Duration // until the first answer; 0 if there was none yet
+	took     time.Duration // until the entries up to timed were applied
+	timed    uint64        // an applied index; 0 if took is not set yet
 	done     func(id uint64, result any, err error)
 	answered func(id uint64, result any, err error) // m.answer
 
@@ -38,13 +39,12 @@ func (r *Registry) Machine(m *state.State, limit time.Duration, slow func(took t
 }
 
 // Apply does the same as State.Apply. It reads the clock twice for a batch: before it is applied, and before the
-// first answer. The time is divided equally among the entries of the batch.
+// first answer. If the State splits the batch, the time ends before the first answer of the last part.
+// The time is divided equally among the entries of the batch.
 func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done func(id uint64, result any, err error)) (changes []*raftpb.ConfChange, conf *raftpb.ConfState, err error) {
-	m.began, m.took, m.done = time.Now(), 0, done
+	m.began, m.timed, m.done = time.Now(), 0, done
 	changes, conf, err = m.State.Apply(entries, wanted, m.answered)
-	if m.took == 0 {
-		m.took = time.Since(m.began)
-	}
+	m.measure()
 	m.done = nil
 	if err == nil {
 		m.r.applied.add(m.TakeTally(), m.took, len(entries))
@@ -57,10 +57,15 @@ func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, do
 }
 
 func (m *Machine) answer(id uint64, result any, err error) {
-	if m.took == 0 {
-		m.took = time.Since(m.began)
-	}
+	m.measure()
 	m.done(id, result, err)
+}
+
+// measure updates took if more entries were applied since the last call.
+func (m *Machine) measure() {
+	if applied := m.View().Applied; applied != m.timed {
+		m.took, m.timed = time.Since(m.began), applied
+	}
 }
 
 // Sweep does the same as State.Sweep.

@@ -55,6 +55,7 @@ type State struct {
 
 	options      Options
 	defragmenter defragmenter
+	largest      machine.Largest // of the last Apply
 }
 
 // Open opens the state, or creates it.
@@ -100,16 +101,24 @@ func (s *State) DiskBytes() (uint64, error) {
 // Apply implements replica.State. Callers get their answers when the state with their entry is
 // published.
 func (s *State) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done func(id uint64, result any, err error)) (changes []*raftpb.ConfChange, conf *raftpb.ConfState, err error) {
+	s.largest = machine.Largest{}
 	for len(entries) > 0 {
 		e, err := s.Machine.Apply(entries, wanted)
 		if err != nil {
 			return nil, nil, err
+		}
+		if e.Largest.Exceeds(s.largest) {
+			s.largest = e.Largest
 		}
 		s.announce(entries[:e.Entries], e, done)
 		entries, changes, conf = entries[e.Entries:], append(changes, e.ConfChanges...), e.Conf
 	}
 	return changes, conf, nil
 }
+
+// Largest returns the largest request of the last Apply. Only the caller of Apply may use the result. Data is nil
+// if the batch had no request.
+func (s *State) Largest() machine.Largest { return s.largest }
 
 // announce passes the effects of a batch of entries to the watchers, to the callbacks of the options, and then to the callers.
 func (s *State) announce(entries []*raftpb.Entry, e *machine.Effects, done func(id uint64, result any, err error)) {

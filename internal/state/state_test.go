@@ -38,4 +38,5 @@ func TestApply_LimitsTheCopiedValuesOfABatch(t *testing.T) {
 	require.Equal(t, want, answered)
 	require.EqualValues(t, 20, s.View().Applied)
 	require.EqualValues(t, 21, s.View().Keys.Revision)
+	require.EqualValues(t, 2, s.Largest().Result.Revision, "no request has more changes than the first one")
 }
