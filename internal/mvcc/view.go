@@ -49,6 +49,16 @@ func (v *View) RecordSize(key []byte) int64 {
 	return 0
 }
 
+// TombstoneBytes returns the size of the records that a delete of a range would write. It is at most InUse. The walk of
+// the index ends early when the size exceeds most.
+func (v *View) TombstoneBytes(key, end []byte, most int64) (n int64) {
+	v.eachLive(newSpan(key, end), v.Revision, func(f found) bool {
+		n += recordBytes(f.key, nil)
+		return n <= most
+	})
+	return n
+}
+
 // Result is the answer to a range request, without its header.
 type Result struct {
 	// KVs holds encoded KeyValue messages. They are shared and must not be

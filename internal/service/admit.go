@@ -74,7 +74,8 @@ func (s *Service) admitLater(c *rpc.Call, e replyEstimate, check func() error, a
 }
 
 // checkAnswer refuses a transaction if its answer would be too large to be sent, or to be
-// sorted in memory. It walks the index, and may read the disk for comparisons. Its result depends on
+// sorted in memory, or if its revision would be too large for the store.
+// It walks the index, and may read the disk for comparisons. Its result depends on
 // the data, so it first checks the permissions in the same view.
 func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 	return s.inView(func(v *machine.View) error {
@@ -93,6 +94,9 @@ func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 		const most = 8 * math.MaxInt32 // larger answers are not measured
 		if size := machine.AnswerBytes(v.Keys, ops, most); size > math.MaxInt32 {
 			return tooLarge(int(size))
+		}
+		if s.overflows(v.Keys, r) {
+			return errs.RequestTooLarge
 		}
 		if held > heavyList && !s.admitHeavy(c) {
 			return errs.TooManyRequests

@@ -218,8 +218,9 @@ func (s *Service) beginDelete(c *rpc.Call, r *etcdserverpb.DeleteRangeRequest, c
 		fail(c, err)
 		return
 	}
-	if r.PrevKv && !admitted {
-		if e, ok := s.admit(c, func(v *mvcc.View, room *mvcc.Room) bool { return machine.FitsDelete(v, r, room) }); !ok {
+	huge := s.mayOverflow(0, func(v *mvcc.View, room *mvcc.Room) bool { return namesFit(v, r, room) })
+	if !admitted && (huge || r.PrevKv) {
+		if e, ok := s.admit(c, func(v *mvcc.View, room *mvcc.Room) bool { return !huge && machine.FitsDelete(v, r, room) }); !ok {
 			s.admitLater(c, e, func() error { return s.checkDelete(c) }, func() { s.deleteAgain(c, caughtUp, true) })
 			return
 		}
@@ -312,16 +313,18 @@ func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload [
 		s.afterBarrier(c, func() { s.txnAgain(c, true, admitted) })
 		return
 	}
-	if err == nil && !s.hasRoom(machine.CostOfTxn(r), machine.CopiedByTxn(s.c.Machine.View().Keys, r)) {
+	copied := machine.CopiedByTxn(s.c.Machine.View().Keys, r)
+	if err == nil && !s.hasRoom(machine.CostOfTxn(r), copied) {
 		err = errs.NoSpace
 	}
 	if err != nil {
 		fail(c, err)
 		return
 	}
-	if !admitted && (readsForAnswer(r.Success) || readsForAnswer(r.Failure)) {
+	huge := s.mayOverflow(copied, func(v *mvcc.View, room *mvcc.Room) bool { return namesOfTxnFit(v, r, room) })
+	if !admitted && (huge || readsForAnswer(r.Success) || readsForAnswer(r.Failure)) {
 		fits := func(v *mvcc.View, room *mvcc.Room) bool {
-			return machine.Fits(v, r.Success, room) && machine.Fits(v, r.Failure, room)
+			return !huge && machine.Fits(v, r.Success, room) && machine.Fits(v, r.Failure, room)
 		}
 		if e, ok := s.admit(c, fits); !ok {
 			s.admitLater(c, e, func() error { return s.checkTxnAnswer(c) }, func() { s.txnAgain(c, caughtUp, true) })

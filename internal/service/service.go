@@ -47,6 +47,9 @@ type Config struct {
 	FirstID uint64
 	// MaxRequestBytes limits a replicated request, MaxTxnOps each list of a transaction.
 	MaxRequestBytes, MaxTxnOps int
+	// MaxRevisionBytes limits the names that a request deletes by ranges, plus the values that it copies.
+	// 0 means maxRevisionBytes.
+	MaxRevisionBytes int64
 	// Version is the version of the server, StorageVersion that of its data.
 	Version, StorageVersion string
 	// Quota limits the size of the records that are not compacted.
@@ -127,6 +130,9 @@ type Service struct {
 func New(c Config) *Service {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
+	}
+	if c.MaxRevisionBytes == 0 {
+		c.MaxRevisionBytes = maxRevisionBytes
 	}
 	s := &Service{c: c, counts: newCounts(), stop: make(chan struct{}), drain: make(chan struct{})}
 	s.snapshots, s.hashes = make(chan struct{}, maxSnapshots), make(chan struct{}, maxHashes)
