@@ -308,12 +308,14 @@ func (g *group) removeLocked(w *watcher) {
 }
 
 // askProgress handles a request for progress. The client gets a response when all watchers of its stream have their
-// events up to the revision of the response.
+// events up to the revision of the response. A request never delays the response to an earlier one.
 func (g *group) askProgress(cs *clientStream) {
 	g.mu.Lock()
 	defer g.unlock()
 	if len(cs.watchers) > 0 {
-		cs.asked, cs.askedAt = true, g.p.seen.Load()
+		if cs.askedLast = g.p.seen.Load(); !cs.asked {
+			cs.asked, cs.askedAt = true, cs.askedLast
+		}
 		g.progressLocked(cs)
 	}
 }
@@ -362,7 +364,7 @@ func (g *group) progressedLocked(r *response) {
 		case cs.begins() > r.header.revision+1: // the client would resume from this revision, before its start revision
 			cs.asked = false
 		default:
-			cs.asked = false
+			cs.asked, cs.askedAt = r.header.revision < cs.askedLast, cs.askedLast
 			g.pushLocked(cs, refusedID, r)
 			for _, w := range cs.watchers {
 				// An upstream member may send the answer to an earlier request before the old events of a new watch.

@@ -191,3 +191,32 @@ func TestWatch_HalfClosedStreamFailsWithItsLastPermission(t *testing.T) {
 	open.ask(watchOf("alice/k"))
 	require.True(t, open.next().Created, "the other stream takes more requests")
 }
+
+// The member's answers are one request behind, as on a busy stream.
+func TestWatch_LaterProgressRequestsDelayNoEarlierOne(t *testing.T) {
+	streams := make(chan grpc.ServerStream, 1)
+	p, s := watchAtFake(t, func(s grpc.ServerStream) error {
+		streams <- s
+		for {
+			var r pb.WatchRequest
+			if err := s.RecvMsg(&r); err != nil {
+				return err
+			}
+			if create := r.GetCreateRequest(); create != nil {
+				_ = s.SendMsg(&pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 1}, WatchId: create.WatchId, Created: true})
+			}
+		}
+	})
+	s.create(watchOf("k"))
+	for i, key := range []string{"a", "b"} {
+		p.sawRevision(int64(100 + i))
+		s.askProgress()
+		s.create(&pb.WatchCreateRequest{Key: []byte(key), StartRevision: 2}) // its answer shows that the proxy has read the request
+	}
+	member := <-streams
+	for _, revision := range []int64{100, 101} {
+		require.NoError(t, member.SendMsg(&pb.WatchResponse{Header: &pb.ResponseHeader{Revision: revision}, WatchId: refusedID}))
+	}
+	require.EqualValues(t, 100, s.next().Header.Revision)
+	require.EqualValues(t, 101, s.next().Header.Revision)
+}

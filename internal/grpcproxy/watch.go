@@ -101,13 +101,14 @@ type clientStream struct {
 	why   error
 
 	// All below is guarded by group.mu.
-	watchers map[int64]*watcher
-	nextID   int64
-	order    []*watcher // those without an answer to their request, in the order of the requests
-	apart    int        // number of watchers that are not attached to a shared watch
-	asked    bool       // the client waits for a progress response
-	askedAt  int64
-	touched  bool // the stream has responses that group.unlock must flush
+	watchers  map[int64]*watcher
+	nextID    int64
+	order     []*watcher // those without an answer to their request, in the order of the requests
+	apart     int        // number of watchers that are not attached to a shared watch
+	asked     bool       // the client waits for a progress response
+	askedAt   int64      // the revision that the next progress response must reach
+	askedLast int64      // the revision at the newest progress request
+	touched   bool       // the stream has responses that group.unlock must flush
 	// halfClosed means that the client sends no more requests. revoked means that the member has ended a watcher for
 	// a lost permission.
 	halfClosed, revoked bool
