@@ -127,20 +127,19 @@ func (n *watchStream) take(messages []byte, count int) {
 const prefix = 5
 
 // checkAsked checks a stream-wide progress response. The listener must have requested it, and the
-// response's revision must be at least the member's revision at the time of the request.
+// response's revision must be at least the member's revision at the oldest open request. Requests at higher revisions stay open.
 func (n *watchStream) checkAsked(m *etcdserverpb.WatchResponse) {
 	if m.WatchId != -1 || m.Created {
 		return
 	}
 	if len(n.asked) == 0 {
 		n.l.c.fail(fmt.Errorf("host %d tells listener %d of progress, and was not asked", n.h.id, n.l.id))
+	} else if m.Header.Revision < n.asked[0] {
+		n.l.c.fail(fmt.Errorf("host %d tells listener %d of progress up to %d, and was asked at %d", n.h.id, n.l.id, m.Header.Revision, n.asked[0]))
 	}
-	for _, revision := range n.asked {
-		if m.Header.Revision < revision {
-			n.l.c.fail(fmt.Errorf("host %d tells listener %d of progress up to %d, and was asked at %d", n.h.id, n.l.id, m.Header.Revision, revision))
-		}
+	for len(n.asked) > 0 && n.asked[0] <= m.Header.Revision {
+		n.asked = n.asked[1:]
 	}
-	n.asked = nil
 }
 
 // wait schedules a read of the waiting messages.
