@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"etcd.alt/api/errs"
 )
 
 const (
@@ -32,31 +34,43 @@ func (p *Proxy) invokeOnce(ctx context.Context, path string, request raw) (answe
 }
 
 // invokeWithFailover is an invoker that repeats the call at another member if its member fails a check. A timeout would
-// also repeat logins that wait for the hash of their password, and so add to the load. The call waits at the last member
-// without checks.
+// also repeat logins that wait for the hash of their password, and so add to the load. The call waits without checks at
+// the last member that has not failed one, or after two tries for each endpoint.
 func (p *Proxy) invokeWithFailover(ctx context.Context, path string, request raw) (raw, error) {
 	var checking sync.WaitGroup
 	defer checking.Wait()
 	var silent []string
-	for {
+	for try := 1; ; try++ {
 		attempt, cancel := context.WithCancelCause(ctx)
 		up, member, err := p.openPreferring(attempt, unary, path, func(m string) bool { return !slices.Contains(silent, m) })
 		if err != nil {
 			cancel(nil)
 			return nil, err
 		}
-		if len(silent) < len(p.endpoints())-1 {
+		endpoints, known := len(p.endpoints()), slices.Contains(silent, member)
+		if try <= 2*endpoints && (known || len(silent) < endpoints-1) {
 			checking.Go(func() { p.routineCheck(attempt, member, cancel) })
 		}
 		answer, err := exchange(up, request)
 		cancel(nil)
-		if err == nil || !errors.Is(context.Cause(attempt), errHangs) {
+		switch {
+		case err != nil && errors.Is(context.Cause(attempt), errHangs):
+			if !known {
+				silent = append(silent, member)
+			}
+		case try == 1 && isConnectionError(err):
+			// The call may have crossed a GOAWAY. gRPC does not repeat it, because openPreferring has asked for its peer.
+		default:
 			return answer, err
 		}
-		if !slices.Contains(silent, member) {
-			silent = append(silent, member)
-		}
 	}
+}
+
+// isConnectionError reports whether err has the code Unavailable and is no answer of a member.
+func isConnectionError(err error) bool {
+	s := status.Convert(err)
+	_, answered := errs.Find(s.Code(), s.Message())
+	return s.Code() == codes.Unavailable && !answered
 }
 
 // unary describes a call with one request and one answer.

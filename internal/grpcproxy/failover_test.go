@@ -8,10 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
+	"etcd.alt/test/member"
 )
 
 func TestFailover_LeavesASilentMember(t *testing.T) {
@@ -63,5 +66,36 @@ func TestFailover_KeepsASlowLoginAtItsMember(t *testing.T) {
 		var res etcdserverpb.AuthenticateResponse
 		require.NoError(t, r.conn.Invoke(r.ctx, authenticatePath, &etcdserverpb.AuthenticateRequest{}, &res))
 		require.Equal(t, "t", res.Token)
+	}
+}
+
+// The only reachable member is so busy that its checks time out.
+func TestFailover_EndsAtABusyMember(t *testing.T) {
+	t.Parallel()
+	busy := fakeMember(t, func(s grpc.ServerStream) error {
+		select {
+		case <-time.After(2 * (checkAfter + checkTimeout)):
+		case <-s.Context().Done():
+		}
+		return s.SendMsg(&etcdserverpb.AuthenticateResponse{})
+	})
+	r := to(t, busy)
+	require.NoError(t, r.p.SetEndpoints([]string{busy, member.FreeAddress(t), member.FreeAddress(t)}))
+	ctx, cancel := context.WithTimeout(r.ctx, 20*time.Second)
+	defer cancel()
+	require.NoError(t, r.conn.Invoke(ctx, authenticatePath, &etcdserverpb.AuthenticateRequest{}, &etcdserverpb.AuthenticateResponse{}))
+}
+
+func TestFailover_RepeatsOnceAfterALostConnection(t *testing.T) {
+	for text, want := range map[string]int64{"the connection is draining": 2, errs.Timeout.Error(): 1} {
+		var logins atomic.Int64
+		r := to(t, fakeMember(t, func(s grpc.ServerStream) error {
+			if path, _ := grpc.MethodFromServerStream(s); path == authenticatePath {
+				logins.Add(1)
+			}
+			return status.Error(codes.Unavailable, text)
+		}))
+		require.ErrorContains(t, r.conn.Invoke(r.ctx, authenticatePath, &etcdserverpb.AuthenticateRequest{}, &etcdserverpb.AuthenticateResponse{}), text)
+		require.Equal(t, want, logins.Load(), text)
 	}
 }
