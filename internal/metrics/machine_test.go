@@ -46,7 +46,7 @@ func TestApplyDuration_CoversAllPartsOfABatch(t *testing.T) {
 			var ends []time.Time
 			members := []member.Member{{ID: 1, Name: "a", PeerURLs: []string{"http://127.0.0.1:1"}}}
 			s, err := state.Open(state.Options{
-				Data:    datadir.Options{FS: vfs.NewMem(), Path: "data", Log: "data/log", Begin: datadir.NewCluster(1, members)},
+				Data:    datadir.Options{FS: vfs.Default, Path: t.TempDir(), Begin: datadir.NewCluster(1, members)},
 				Applied: func([]*raftpb.Entry) { ends = append(ends, time.Now()) },
 			})
 			require.NoError(t, err)

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// writeBytes is the size of the write buffer. A value that does not fit is written directly.
+	// writeBytes is the size of the write buffer. Even large values pass through it: readers share them, and
+	// vfs.File.Write may change its argument.
 	writeBytes = 256 << 10
 	// startBytes is the number of bytes after which writeback is started. A sync of many bytes at once
 	// would delay the syncs of the raft log.
@@ -61,17 +62,15 @@ func (w *writer) add(r *Record) error {
 		}
 	}
 	w.buf = appendRecordHeader(w.buf, w.from, r)
-	if len(r.Value) < writeBytes-recordBytes {
-		w.buf = append(w.buf, r.Value...)
-		return nil
+	for rest := r.Value; ; {
+		n := min(len(rest), writeBytes-len(w.buf))
+		if w.buf, rest = append(w.buf, rest[:n]...), rest[n:]; len(rest) == 0 {
+			return nil
+		}
+		if err := w.flush(); err != nil {
+			return err
+		}
 	}
-	if err := w.flush(); err != nil {
-		return err
-	}
-	if _, err := w.file.Write(r.Value); err != nil {
-		return err
-	}
-	return w.start(w.at)
 }
 
 // start starts writeback of the bytes before offset, once startBytes have accumulated. It does not
