@@ -12,7 +12,7 @@ func (q hashQueue) put(step func() (more bool)) {
 	q <- step
 }
 
-// routineHash computes the hashes of compactions. They read all records. On the raft loop, each read from a slow
+// routineHash computes the hashes of compactions. They read records. On the raft loop, each read from a slow
 // disk would delay writes and heartbeats.
 func (m *Member) routineHash() {
 	for {

@@ -96,7 +96,7 @@ type Options struct {
 	// garbage is deleted from the store. Compactions that end in the same Sweep share the second call, which has the
 	// highest of their revisions. It must not block.
 	Compaction func(revision int64, ended bool)
-	// Hash, if set, is called by Sweep with the steps of a compaction's hash, which reads all records. It must not
+	// Hash, if set, is called by Sweep with the steps of a compaction's hash, which reads records. It must not
 	// block. It arranges that another goroutine calls step until it returns false, and that Sweep is called
 	// afterwards. Unfinished steps of an earlier call belong to a replaced state, and may be dropped. Without Hash,
 	// Sweep reads the records itself.

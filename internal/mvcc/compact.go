@@ -137,9 +137,11 @@ func (u *Update) expectHashes(t tree) {
 			v := u.view(t)
 			v.Compacted = c.before
 			c.hashing = v.newHashing(c.revision, true)
+			c.hashing.known = u.written.between(c.before, c.revision)
 			u.keyspace.hashes.expect(c.revision, v)
 		}
 	}
+	u.written.forget(u.compacted)
 }
 
 // Sweep processes up to n versions of the garbage of compactions. It hashes them for Hash,

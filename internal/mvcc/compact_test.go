@@ -65,6 +65,8 @@ func TestSweep_HashesFewBytesAtATime(t *testing.T) {
 		commit(t, s, u)
 	}
 	require.NoError(t, s.Flush())
+	u, err = Load(s, u.Revision(), 1) // without a running sum, all records are read
+	require.NoError(t, err)
 	require.NoError(t, u.Compact(u.Revision()))
 	commit(t, s, u)
 	b := s.NewBatch()

@@ -8,7 +8,7 @@ type detachedHash struct {
 	err   error // set before ended
 }
 
-// DetachHash hands out the hash that must be computed before the next compaction is swept. The hash reads all
+// DetachHash hands out the hash that must be computed before the next compaction is swept. The hash reads
 // records, so it may wait for the disk. DetachHash returns nil if no hash is due, or if it was handed out before.
 // Everything up to the compaction must be published.
 //

@@ -3,7 +3,6 @@ package mvcc
 import (
 	"encoding/binary"
 	"fmt"
-	"hash"
 	"hash/crc32"
 	"slices"
 	"sync"
@@ -85,7 +84,7 @@ func (v *View) HashWhile(revision int64, wanted func() error) (Hash, error) {
 }
 
 // HashRunning reports whether the hash of a compaction at revision was handed out by DetachHash, and is not complete.
-// Until it is, Hash reads all records a second time for that revision.
+// Until it is, Hash reads all records for that revision.
 func (v *View) HashRunning(revision int64) bool {
 	return revision > 0 && v.keyspace.hashes.running.Load() == revision
 }
@@ -104,19 +103,19 @@ type hashing struct {
 	begun  bool
 	marker int64          // the revision of the marker until it is hashed; 0 for none
 	next   store.Revision // the first record of the next step
-	sum    hash.Hash32
-	buf    []byte
+	known  *stretch       // records above the compacted revision that are not read; nil for none
+	digest digest
 }
 
 // newHashing prepares to hash the view at revision. It takes no time: Publish calls it.
 func (v *View) newHashing(revision int64, compaction bool) *hashing {
-	return &hashing{view: v, revision: revision, compaction: compaction, sum: crc32.New(castagnoli)}
+	return &hashing{view: v, revision: revision, compaction: compaction}
 }
 
 // begin is the beginning of the first step.
 func (h *hashing) begin() {
 	h.begun, h.liveAt = true, h.revision
-	h.sum.Write([]byte("key"))
+	h.digest.sum = crc32.Checksum([]byte("key"), castagnoli)
 	h.marker = h.view.keyspace.marker
 	if h.marker != 0 || h.view.anyLive(h.revision) {
 		return
@@ -160,6 +159,9 @@ func (h *hashing) step(n int) (done bool, err error) {
 	}
 	window := max(hashWindow, (h.revision-h.next.Main)/hashShare)
 	end := store.Revision{Main: min(h.next.Main+window, h.revision+1)}
+	if h.known != nil {
+		end.Main = min(end.Main, h.known.from.revision+1)
+	}
 	records := h.view.keyspace.store.Records(h.next, end)
 	defer records.Close()
 	for bytes := 0; records.Next(); n-- {
@@ -181,6 +183,10 @@ func (h *hashing) step(n int) (done bool, err error) {
 		return false, fmt.Errorf("mvcc: hash: %w", err)
 	}
 	h.addMarker(end.Main)
+	if h.known != nil && end.Main > h.known.from.revision {
+		h.digest.sum, end.Main = h.known.extend(h.digest.sum), h.known.to.revision+1
+		h.known = nil
+	}
 	h.next = end
 	return end.Main > h.revision, nil
 }
@@ -188,7 +194,7 @@ func (h *hashing) step(n int) (done bool, err error) {
 // addMarker hashes the marker if it is before the revision next and was not hashed yet.
 func (h *hashing) addMarker(next int64) {
 	if h.marker != 0 && h.marker < next {
-		h.buf = hashRecord(h.sum, h.buf, store.Revision{Main: h.marker}, false, nil)
+		h.digest.add(store.Revision{Main: h.marker}, false, nil)
 		h.marker = 0
 	}
 }
@@ -208,12 +214,12 @@ func (h *hashing) add(r store.Revision, tombstone bool, record []byte) error {
 			return nil
 		}
 	}
-	h.buf = hashRecord(h.sum, h.buf, r, tombstone, record)
+	h.digest.add(r, tombstone, record)
 	return nil
 }
 
 func (h *hashing) result() Hash {
-	return Hash{Hash: h.sum.Sum32(), Revision: h.revision, Compacted: h.view.Compacted, Disputed: h.disputed, Marked: h.view.keyspace.marker != 0}
+	return Hash{Hash: h.digest.sum, Revision: h.revision, Compacted: h.view.Compacted, Disputed: h.disputed, Marked: h.view.keyspace.marker != 0}
 }
 
 // keptHashes is the number of compacted revisions with a hash in memory.
@@ -265,15 +271,20 @@ func (h *hashes) keep(one Hash) {
 	}
 }
 
-// hashRecord hashes a record under the key it has in upstream's files.
-func hashRecord(sum hash.Hash32, buf []byte, r store.Revision, tombstone bool, value []byte) []byte {
-	buf = binary.BigEndian.AppendUint64(buf[:0], uint64(r.Main))
-	buf = append(buf, '_')
-	buf = binary.BigEndian.AppendUint64(buf, uint64(r.Sub))
+// digest is a CRC-32C of records.
+type digest struct {
+	sum uint32
+	key [18]byte // scratch buffer of add
+}
+
+// add hashes a record under the key it has in upstream's files. It returns the number of hashed bytes.
+func (d *digest) add(r store.Revision, tombstone bool, value []byte) int {
+	key := binary.BigEndian.AppendUint64(d.key[:0], uint64(r.Main))
+	key = append(key, '_')
+	key = binary.BigEndian.AppendUint64(key, uint64(r.Sub))
 	if tombstone {
-		buf = append(buf, 't')
+		key = append(key, 't')
 	}
-	sum.Write(buf)
-	sum.Write(value)
-	return buf
+	d.sum = crc32.Update(crc32.Update(d.sum, castagnoli, key), castagnoli, value)
+	return len(key) + len(value)
 }

@@ -31,20 +31,19 @@ func TestHash_SelectsTheRecordsBelowTheCompaction(t *testing.T) {
 		4: {3, 4},       // the version of revision 2 is not live any more
 		5: {2, 3, 4, 5}, // no key is left, so the versions count that were live at the compaction
 	} {
-		want := crc32.New(castagnoli)
-		want.Write([]byte("key"))
+		want := digest{sum: crc32.Checksum([]byte("key"), castagnoli)}
 		records := s.Records(store.Revision{}, store.Revision{})
 		for records.Next() {
 			if slices.Contains(hashed, records.Revision().Main) {
 				record, err := records.Value()
 				require.NoError(t, err)
-				hashRecord(want, nil, records.Revision(), records.Tombstone(), record)
+				want.add(records.Revision(), records.Tombstone(), record)
 			}
 		}
 		require.NoError(t, records.Close())
 		got, err := view.Hash(revision)
 		require.NoError(t, err)
-		require.Equal(t, want.Sum32(), got.Hash, "revision %d", revision)
+		require.Equal(t, want.sum, got.Hash, "revision %d", revision)
 	}
 }
 

@@ -54,6 +54,7 @@ type Update struct {
 	moves     []Move   // since the last Moves
 	garbage   garbage
 	epochs    epochs
+	written   runningSum
 	entry     []byte // scratch buffer of Save
 	inUse     int64  // bytes of the records that no compaction has made garbage
 	swept     Swept
@@ -109,6 +110,7 @@ func (u *Update) Changes() []Change { return u.published }
 // Publish returns the view after all closed entries. The changes must be in the store by now.
 // Changes returns them until the next Publish.
 func (u *Update) Publish() *View {
+	u.written.add(u.changes)
 	u.keyspace.cache.follow(u.inUse)
 	for i := range u.changes {
 		c := &u.changes[i]
