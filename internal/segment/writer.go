@@ -25,6 +25,8 @@ type writer struct {
 	at   int64  // the file offset of the end of buf
 	done int64  // the disk has begun to write the bytes before this offset
 	footer
+
+	header [recordBytes]byte // scratch buffer of add
 }
 
 // create makes a file for a segment that begins at a revision. to is 0, or the revision before which it ends.
@@ -55,22 +57,26 @@ func (w *writer) add(r *Record) error {
 		w.entries = append(w.entries, entry{uint32(r.Revision.Main - w.from), uint32(r.Revision.Sub), uint32(w.at)})
 	}
 	w.last = r.Revision
-	w.at += recordBytes + int64(len(r.Value))
-	if len(w.buf)+recordBytes+len(r.Value) > writeBytes {
+	if err := w.write(appendRecordHeader(w.header[:0], w.from, r)); err != nil {
+		return err
+	}
+	return w.write(r.Value)
+}
+
+// write appends bytes to the buffer, and flushes it at each file offset that is a multiple of writeBytes. Linux caches such a
+// write in one large folio, and an unaligned write in many small ones.
+func (w *writer) write(b []byte) error {
+	for len(b) > 0 {
+		n := min(len(b), int(writeBytes-w.at%writeBytes))
+		w.buf, b = append(w.buf, b[:n]...), b[n:]
+		if w.at += int64(n); w.at%writeBytes != 0 {
+			break
+		}
 		if err := w.flush(); err != nil {
 			return err
 		}
 	}
-	w.buf = appendRecordHeader(w.buf, w.from, r)
-	for rest := r.Value; ; {
-		n := min(len(rest), writeBytes-len(w.buf))
-		if w.buf, rest = append(w.buf, rest[:n]...), rest[n:]; len(rest) == 0 {
-			return nil
-		}
-		if err := w.flush(); err != nil {
-			return err
-		}
-	}
+	return nil
 }
 
 // start starts writeback of the bytes before offset, once startBytes have accumulated. It does not
@@ -94,7 +100,7 @@ func (w *writer) flush() error {
 	if err != nil {
 		return err
 	}
-	return w.start(w.at) // the last record may not be written yet
+	return w.start(w.at)
 }
 
 // sync makes the records durable.
