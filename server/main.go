@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"etcd.alt/api/version"
+	"etcd.alt/internal/processors"
 )
 
 // Main runs a member until a signal stops it, and returns the exit status: 0 after a
@@ -97,6 +98,7 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 		}
 		return err
 	}
+	defer processors.AddSpare()() // after Start, which sizes its pools by GOMAXPROCS
 	NotifyReady(environ, logger)
 	following, unfollow := context.WithCancel(ctx)
 	var follower sync.WaitGroup

@@ -6,6 +6,7 @@
 package processors
 
 import (
+	"os"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -41,6 +42,24 @@ func Remove(n int) {
 	count.Lock()
 	defer count.Unlock()
 	removeLocked(n)
+}
+
+// fewCPUs is the most CPUs with which AddSpare adds a processor. Up to this number, the default of GOMAXPROCS
+// does not depend on the limits of a control group, so a fixed value loses nothing.
+const fewCPUs = 2
+
+// AddSpare adds a processor on a machine with few CPUs, unless the variable GOMAXPROCS is set. The returned function undoes it.
+//
+// A goroutine that syncs the log keeps its processor only while another one is idle. Otherwise the scheduler passes the
+// processor to another thread and back, for each sync.
+func AddSpare() (remove func()) { return addSpare(runtime.NumCPU()) }
+
+func addSpare(cpus int) (remove func()) {
+	if cpus > fewCPUs || os.Getenv("GOMAXPROCS") != "" {
+		return func() {}
+	}
+	Add(1)
+	return func() { Remove(1) }
 }
 
 // ReleaseMemory collects the garbage and returns free memory to the system, on an extra processor. The release takes

@@ -38,3 +38,20 @@ func TestOnExtra_DelaysCallsThatStopAllGoroutines(t *testing.T) {
 		<-ended
 	}
 }
+
+func TestAddSpare_OnlyWithFewCPUsAndTheDefault(t *testing.T) {
+	own := runtime.GOMAXPROCS(0)
+	for _, c := range []struct {
+		cpus     int
+		variable string
+		spare    int
+	}{{1, "", 1}, {2, "", 1}, {3, "", 0}, {2, "2", 0}} {
+		t.Setenv("GOMAXPROCS", c.variable)
+		remove := addSpare(c.cpus)
+		onExtra(func() {})
+		require.Equal(t, own+c.spare, runtime.GOMAXPROCS(0), "%+v", c)
+		require.Equal(t, own, Own())
+		remove()
+		require.Equal(t, own, runtime.GOMAXPROCS(0))
+	}
+}
