@@ -23,10 +23,13 @@ type window struct {
 // more space than the needed records. Most segments gain more garbage over time, so they are cheaper to rewrite later.
 const patience = 4
 
-// sparsest returns the window of segments whose replacement gains most. A replacement must save more than it writes,
+// urgency replaces patience if garbage takes more space than is free.
+const urgency = 0.25
+
+// sparsest returns the window of segments whose replacement gains most. A replacement must be worth its price,
 // and write at most room bytes. ok is false if no window qualifies. If there is more garbage than needed data, sparsest
-// halves the price, from patience down to 1, until it finds a window. With more segments than files, one file fewer
-// is worth a full segment.
+// halves the price, from patience down to 1, until it finds a window. If there is more garbage than room, it goes down to
+// urgency. With more segments than files, one file fewer is worth a full segment.
 func sparsest(parts []part, files int, full, room int64) (best window, ok bool) {
 	perFile := full / fileShare
 	if len(parts) > files {
@@ -38,8 +41,14 @@ func sparsest(parts []part, files int, full, room int64) (best window, ok bool) 
 		live += l
 		garbage += parts[i].end - headerBytes - l
 	}
-	for price := int64(patience); ; price /= 2 {
-		if best, ok = sparsestFor(parts, full, room, price, perFile); ok || price == 1 || garbage <= live {
+	lowest := float64(patience)
+	if garbage > room {
+		lowest = urgency
+	} else if garbage > live {
+		lowest = 1
+	}
+	for price := float64(patience); ; price /= 2 {
+		if best, ok = sparsestFor(parts, full, room, perFile, price); ok || price <= lowest {
 			return best, ok
 		}
 	}
@@ -47,7 +56,7 @@ func sparsest(parts []part, files int, full, room int64) (best window, ok bool) 
 
 // sparsestFor is sparsest with a price, in bytes of garbage, for each byte that is written again. perFile is the gain of
 // having one file fewer.
-func sparsestFor(parts []part, full, room, price, perFile int64) (best window, ok bool) {
+func sparsestFor(parts []part, full, room, perFile int64, price float64) (best window, ok bool) {
 	for i := range parts {
 		w := window{first: i, gain: -perFile}
 		for j := i; j < len(parts); j++ {
@@ -58,7 +67,7 @@ func sparsestFor(parts []part, full, room, price, perFile int64) (best window, o
 			live := p.needed()
 			w.count++
 			w.live += live
-			w.gain += (p.end-headerBytes-live)/price + perFile
+			w.gain += int64(float64(p.end-headerBytes-live)/price) + perFile
 			// A single segment may be larger than a new one would be, because the log has shrunk.
 			if w.live > room || w.live > full && w.count > 1 {
 				break

@@ -76,3 +76,27 @@ func TestOpen_DeletesUnfinishedSegmentsBeforeItWrites(t *testing.T) {
 	require.Len(t, scan(t, restarted.Records(Revision{}, Revision{})), 10)
 	require.NoError(t, restarted.Close())
 }
+
+// An operator deletes two fifths of the keys to make room.
+func TestTidy_FreesScatteredGarbageIfSpaceIsShort(t *testing.T) {
+	fs := disk.New()
+	s, err := Open(Options{FS: fs, Dir: testDir, SegmentBytes: 1_000_000, DisableAutomaticCompactions: true})
+	require.NoError(t, err)
+	defer s.Close()
+	s.Counted()
+	noisy(t, s, 100)
+	b := s.NewBatch()
+	for main := int64(1); main <= 100; main++ {
+		if main%5 < 2 {
+			b.DeleteRecord(Revision{Main: main}, false, 100_000)
+		}
+	}
+	require.NoError(t, b.Commit())
+	require.NoError(t, s.tidy())
+	require.Greater(t, s.records.Bytes(), int64(10_000_000), "with much space, the garbage waits")
+
+	fs.SetCapacity(fs.Used() + 1<<20)
+	require.NoError(t, s.tidy())
+	require.Less(t, s.records.Bytes(), int64(8_500_000))
+	require.Len(t, scan(t, s.Records(Revision{}, Revision{})), 60)
+}
