@@ -655,3 +655,37 @@ func TestRestore_IgnoresDamageBeforeTheBase(t *testing.T) {
 	require.NoError(t, fs.WriteFile(path, content))
 	h.requireRevision(fs, h.machine.View().Keys.Revision)
 }
+
+func TestRestore_DropsCompactedVersions(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, uint64(len(h.log)))
+	defer w.Close()
+	require.NoError(t, w.Write())
+	h.base(fs)
+	for range 20 {
+		w.Take(h.request(&etcdserverpb.InternalRaftRequest{Compaction: &etcdserverpb.CompactionRequest{Revision: h.machine.View().Keys.Revision}}))
+		w.Take(h.put(make([]byte, 100_000)))
+	}
+	require.NoError(t, w.Write())
+	last := h.machine.View().Keys.Revision
+	var file bytes.Buffer
+	_, err := Restore(fs, "archive", Moment{Revision: last}, "scratch", &file)
+	require.NoError(t, err)
+	require.Less(t, file.Len(), 500_000, "two versions are left")
+	h.requireRevision(fs, last)
+}
+
+// After a start, the first Write may be late. The entries of the log do not shorten the time that it has.
+func TestTake_DoesNotCountTheLogOfTheStart(t *testing.T) {
+	data := make([]byte, maxWaiting*2/3)
+	var log []*raftpb.Entry
+	for i := range uint64(4) {
+		log = append(log, &raftpb.Entry{Index: proto.Uint64(i + 1), Data: data})
+	}
+	w := NewWriter(Options{Now: time.Now}, log[:2], 1)
+	w.Take(log[1:2])
+	w.Take(log[2:3])
+	require.Zero(t, w.Retained(), "no entry was dropped")
+	w.Take(log[3:])
+	require.EqualValues(t, 3, w.Retained())
+}

@@ -55,7 +55,7 @@ func list(fs vfs.FS, dir string) (bases []base, segments []segment, err error) {
 			segments = append(segments, s)
 		}
 	}
-	slices.SortFunc(bases, func(a, b base) int { return cmp.Compare(a.index, b.index) })
+	slices.SortFunc(bases, func(a, b base) int { return cmp.Or(cmp.Compare(a.index, b.index), a.made.Compare(b.made)) })
 	slices.SortFunc(segments, func(a, b segment) int { return cmp.Compare(a.first, b.first) })
 	return bases, segments, err
 }

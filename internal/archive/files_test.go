@@ -1,9 +1,11 @@
 package archive
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/test/sim/disk"
@@ -44,4 +46,27 @@ func TestPrune_KeepsTheRetention(t *testing.T) {
 			require.Equal(t, uint64(100*(c.kept+1)-50), segments[0].first)
 		})
 	}
+}
+
+// backwards lists names in descending order. Real file systems list them in any order.
+type backwards struct{ vfs.FS }
+
+func (b backwards) List(dir string) ([]string, error) {
+	names, err := b.FS.List(dir)
+	slices.Reverse(names)
+	return names, err
+}
+
+// In a cluster without writes, all bases have the same index.
+func TestPrune_BasesOfOneIndex(t *testing.T) {
+	const day = 24 * time.Hour
+	fs, now := disk.New(), time.Unix(1_800_000_000, 0)
+	require.NoError(t, fs.MkdirAll("archive", 0o700))
+	for age := range time.Duration(10) {
+		require.NoError(t, fs.WriteFile("archive/"+baseName(7, 5, now.Add(-age*day)), nil))
+	}
+	require.NoError(t, prune(backwards{fs}, "archive", now, 3*day, 0))
+	bases, _, err := list(fs, "archive")
+	require.NoError(t, err)
+	require.Len(t, bases, 4)
 }

@@ -253,6 +253,7 @@ func (p *replay) load(revision int64, settings Settings) error {
 	if err != nil {
 		return err
 	}
+	keys.SkipHashes()
 	p.settings = settings
 	p.machine, err = machine.New(p.store, keys, machine.Options{MaxLearners: settings.MaxLearners, MinTTL: settings.MinTTL})
 	return err
@@ -352,6 +353,8 @@ func (p *replay) isSetBack(r *segmentReader, later []segment) bool {
 	return false
 }
 
+// apply applies the waiting entries, and deletes the garbage of their compactions. The history since the base may be
+// far larger than the state.
 func (p *replay) apply() error {
 	entries := p.waiting
 	p.waiting, p.bytes = p.waiting[:0], 0
@@ -361,6 +364,11 @@ func (p *replay) apply() error {
 			return err
 		}
 		entries = entries[e.Entries:]
+	}
+	for p.machine.SweepDue() {
+		if _, err := p.machine.Sweep(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

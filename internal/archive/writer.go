@@ -117,13 +117,17 @@ func NewWriter(o Options, log []*raftpb.Entry, applied uint64) *Writer {
 	for n < len(log) && log[n].GetIndex() <= applied {
 		n++
 	}
-	w.wait(log[:n], min(size(log[:n]), maxWaiting/2)) // the count is capped: these entries are in memory anyway
+	w.wait(log[:n], 0)
 	return w
 }
 
-func size(entries []*raftpb.Entry) (bytes int) {
+// size returns the bytes that entries count against maxWaiting. The entries of the log at startup do not count,
+// because the member has read them into memory anyway.
+func (w *Writer) size(entries []*raftpb.Entry) (bytes int) {
 	for _, e := range entries {
-		bytes += entryBytes + len(e.GetData())
+		if e.GetIndex() > w.lateTo {
+			bytes += entryBytes + len(e.GetData())
+		}
 	}
 	return bytes
 }
@@ -150,7 +154,7 @@ func (w *Writer) wait(entries []*raftpb.Entry, bytes int) {
 // Take queues applied entries for Write. It never blocks. If more than maxWaiting bytes would wait,
 // it drops the waiting entries, and the archive continues with a new base.
 func (w *Writer) Take(entries []*raftpb.Entry) {
-	bytes := size(entries)
+	bytes := w.size(entries)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.bytes+bytes > maxWaiting {

@@ -122,12 +122,16 @@ func (u *Update) Compact(revision int64) error {
 	g.compactions = append(g.compactions, compaction{
 		revision: revision,
 		before:   u.compacted,
-		hashed:   revision > 0 && len(g.compactions) < hashedCompactions,
+		hashed:   !u.unhashed && revision > 0 && len(g.compactions) < hashedCompactions,
 	})
 	u.inUse -= g.compact(revision)
 	u.compacted = revision
 	return nil
 }
+
+// SkipHashes makes later compactions leave no hash, so that they read no records. Use it for a keyspace that is not
+// compared with other members.
+func (u *Update) SkipHashes() { u.unhashed = true }
 
 // expectHashes publishes the views in which the waiting compactions will be hashed.
 func (u *Update) expectHashes(t tree) {

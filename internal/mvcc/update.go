@@ -58,6 +58,7 @@ type Update struct {
 	entry     []byte // scratch buffer of Save
 	inUse     int64  // bytes of the records that no compaction has made garbage
 	swept     Swept
+	unhashed  bool       // see SkipHashes
 	later     []*Listing // listings that get their view at the next Publish
 }
 
