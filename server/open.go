@@ -87,6 +87,7 @@ func (m *Member) openState(ctx context.Context) error {
 		},
 		OnLeaseChanges:   m.leases.Applied,
 		OnLogins:         m.users.OnLogins,
+		RoomToDefragment: m.roomToDefragment,
 		AroundDefragment: m.defragment,
 		Applied:          m.archiveEntries,
 		Failed:           func(err error) { m.logger.Warn("failed to delete files of a snapshot", zap.Error(err)) },
@@ -176,12 +177,25 @@ func (m *Member) defragment(run func() error) error {
 	return nil
 }
 
-// roomForFiles returns an error if the disk has no space for a snapshot, or for a rewritten
-// store, of this size.
+// roomForFiles returns an error if the disk has no space for a snapshot of this size.
 func (m *Member) roomForFiles(bytes int64) error {
 	if m.space.AdmitFiles(bytes) {
 		return nil
 	}
+	return m.noRoom(bytes)
+}
+
+// roomToDefragment returns an error if the disk has no space to rewrite this many bytes of the store.
+func (m *Member) roomToDefragment(bytes int64) error {
+	stored, err := m.state.DiskBytes()
+	if err != nil || m.space.AdmitDefragment(bytes, int64(stored)) {
+		return err
+	}
+	return m.noRoom(bytes)
+}
+
+// noRoom returns the error for files that do not fit on the disk.
+func (m *Member) noRoom(bytes int64) error {
 	if trouble := m.space.Trouble(); trouble != "" {
 		return fmt.Errorf("there is no room for files of %d bytes: %s", bytes, trouble)
 	}

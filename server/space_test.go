@@ -76,6 +76,13 @@ func TestDiskSpace_LowRefusesPuts(t *testing.T) {
 	_, err = call[etcdserverpb.CompactionResponse](t, conn, "KV/Compact", &etcdserverpb.CompactionRequest{Revision: got.Header.Revision, Physical: true})
 	require.NoError(t, err)
 
+	_, err = call[etcdserverpb.DefragmentResponse](t, conn, "Maintenance/Defragment", &etcdserverpb.DefragmentRequest{})
+	require.ErrorContains(t, err, "there is no room")
+	disk.free.Store(100 << 20)
+	_, err = call[etcdserverpb.DefragmentResponse](t, conn, "Maintenance/Defragment", &etcdserverpb.DefragmentRequest{})
+	require.NoError(t, err, "a defragmentation may use the space below low")
+	require.ErrorContains(t, put(t, conn, "a", 1), noSpace)
+
 	disk.free.Store(50 << 30)
 	require.Eventually(t, func() bool { return put(t, conn, "a", 1) == nil }, time.Minute, 10*time.Millisecond)
 	require.Empty(t, errorsOf())

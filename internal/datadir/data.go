@@ -37,7 +37,7 @@ type Options struct {
 	// which Close waits for.
 	Background func(func())
 	// Room, if set, returns an error if the disk has no room for that many more bytes. It is called
-	// for snapshots and for defragmentation.
+	// for snapshots.
 	Room func(bytes int64) error
 	// Pace, if set, is called when the tables of a snapshot are about to be verified. The verification
 	// calls rest before each read, and rest may sleep to leave time for requests.

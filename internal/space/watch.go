@@ -88,6 +88,20 @@ func (w *Watch) AdmitFiles(bytes int64) bool {
 	}
 }
 
+// AdmitDefragment is AdmitFiles for a file that replaces a larger one. That frees space, so the file may also use the
+// space between Plan.Low and Plan.Critical, which writes leave free. stored is the size of the store's files.
+func (w *Watch) AdmitDefragment(bytes, stored int64) bool {
+	if w.AdmitFiles(bytes) {
+		return true
+	}
+	u, err := Usage(w.o.FS, w.o.Data)
+	if err != nil {
+		return false
+	}
+	r := newRoom(w.o.Data, u, stored)
+	return min(r.free, r.plan.Low)-bytes >= r.plan.Critical
+}
+
 // Low reports whether writes are refused now.
 func (w *Watch) Low() bool { return w.low.Load() }
 
@@ -111,6 +125,11 @@ type room struct {
 	path string
 	free int64
 	plan Plan
+}
+
+func newRoom(path string, u vfs.DiskUsage, stored int64) room {
+	total := min(u.TotalBytes, math.MaxInt64/4)
+	return room{path: path, free: int64(min(u.AvailBytes, total)), plan: PlanFor(int64(total), stored)}
 }
 
 // margin returns the free bytes above Fine.
@@ -155,8 +174,7 @@ func (w *Watch) measure(path string, stored int64) (room, bool) {
 		}
 		return room{}, false
 	}
-	total := min(u.TotalBytes, math.MaxInt64/4)
-	return room{path: path, free: int64(min(u.AvailBytes, total)), plan: PlanFor(int64(total), stored)}, true
+	return newRoom(path, u, stored), true
 }
 
 // Usage returns the usage of the file system of path, which need not exist yet.

@@ -66,7 +66,7 @@ func (s *State) routineDefragment(ctx context.Context) {
 // one.
 func (s *State) defragment(ctx context.Context) error {
 	for {
-		err := s.Data.Store().Defragment(ctx, s.options.Data.Room)
+		err := s.Data.Store().Defragment(ctx, s.options.RoomToDefragment)
 		if ctx.Err() != nil || !errors.Is(err, store.ErrReplaced) {
 			return err
 		}

@@ -39,6 +39,8 @@ type Options struct {
 	Watch watch.Options
 	// Failed, if set, is called with errors that are not fatal: files that could not be deleted.
 	Failed func(error)
+	// RoomToDefragment, if set, returns an error if the disk has no room to rewrite that many bytes.
+	RoomToDefragment func(bytes int64) error
 	// AroundDefragment, if set, runs each defragmentation: it calls defragment once and
 	// returns its error.
 	AroundDefragment func(defragment func() error) error
