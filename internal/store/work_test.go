@@ -50,12 +50,13 @@ func TestCompactionIsNearlyFree(t *testing.T) {
 		require.NoError(t, b.Commit())
 	}
 	require.NoError(t, s.Flush())
-	for range 3000 {
-		if m := s.db.Metrics(); m.Compact.NumInProgress == 0 && m.Compact.EstimatedDebt == 0 {
-			break
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	// The engine leaves a small debt for ever, so the test waits until no further compaction starts.
+	count := int64(-1)
+	require.Eventually(t, func() bool {
+		before, now := count, s.db.Metrics().Compact
+		count = now.Count
+		return now.NumInProgress == 0 && count == before
+	}, time.Minute, 300*time.Millisecond)
 	w := s.Work()
 	ratio := float64(w.Compacted) / float64(w.Flushed)
 	t.Logf("flushed %d KB, compacted %d KB (%.3f), moved %d KB", w.Flushed>>10, w.Compacted>>10, ratio, w.Moved>>10)
