@@ -73,6 +73,7 @@ func (m *Member) routineLook() {
 					m.fail(err)
 				}
 				m.rewrite(&rewritten)
+				s.Reclaim()
 			}
 		case <-m.replica.Done():
 			return

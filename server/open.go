@@ -54,6 +54,7 @@ func (m *Member) openState(ctx context.Context) error {
 				AroundCommit:  m.counts.AroundCommit,
 				BeforeRetry:   func() { time.Sleep(retrySpan) },
 				Pace:          pace,
+				LittleSpace:   m.littleSpace,
 				SampleTimeout: func() <-chan time.Time { return time.After(sampleSpan) },
 			},
 			WAL: wal.Options{
@@ -63,7 +64,7 @@ func (m *Member) openState(ctx context.Context) error {
 				AroundWrite:  m.counts.AroundWrite,
 				SegmentBytes: log.Segment,
 				KeepFree:     log.Low,
-				LittleSpace:  func() bool { return m.space.Low() }, // Locked sets m.space before the log is opened
+				LittleSpace:  m.littleSpace,
 			},
 			Begin: func() (datadir.Beginning, error) {
 				begin, err := m.begin(ctx)
@@ -75,7 +76,8 @@ func (m *Member) openState(ctx context.Context) error {
 				m.space = space.New(space.Options{FS: m.fs, Data: c.directory(), Log: logPath, Logger: m.logger.Named("space")})
 				m.space.Look(0)
 			},
-			Room:             m.roomForFiles,
+			Room:             m.roomBy((*space.Watch).AdmitFiles),
+			RoomToReceive:    m.roomBy((*space.Watch).AdmitSnapshot),
 			Pace:             pace,
 			AroundCheckpoint: m.counts.AroundCheckpoint,
 		},
@@ -87,7 +89,7 @@ func (m *Member) openState(ctx context.Context) error {
 		},
 		OnLeaseChanges:   m.leases.Applied,
 		OnLogins:         m.users.OnLogins,
-		RoomToDefragment: m.roomToDefragment,
+		RoomToDefragment: m.roomBy((*space.Watch).AdmitDefragment),
 		AroundDefragment: m.defragment,
 		Applied:          m.archiveEntries,
 		Failed:           func(err error) { m.logger.Warn("failed to delete files of a snapshot", zap.Error(err)) },
@@ -177,30 +179,21 @@ func (m *Member) defragment(run func() error) error {
 	return nil
 }
 
-// roomForFiles returns an error if the disk has no space for a snapshot of this size.
-func (m *Member) roomForFiles(bytes int64) error {
-	if m.space.AdmitFiles(bytes) {
-		return nil
+// roomBy returns a function that returns an error if admit finds no disk space for files of a size.
+func (m *Member) roomBy(admit func(*space.Watch, int64) bool) func(bytes int64) error {
+	return func(bytes int64) error {
+		if admit(m.space, bytes) {
+			return nil
+		}
+		if trouble := m.space.Trouble(); trouble != "" {
+			return fmt.Errorf("there is no room for files of %d bytes: %s", bytes, trouble)
+		}
+		return fmt.Errorf("there is no room for files of %d bytes", bytes)
 	}
-	return m.noRoom(bytes)
 }
 
-// roomToDefragment returns an error if the disk has no space to rewrite this many bytes of the store.
-func (m *Member) roomToDefragment(bytes int64) error {
-	stored, err := m.state.DiskBytes()
-	if err != nil || m.space.AdmitDefragment(bytes, int64(stored)) {
-		return err
-	}
-	return m.noRoom(bytes)
-}
-
-// noRoom returns the error for files that do not fit on the disk.
-func (m *Member) noRoom(bytes int64) error {
-	if trouble := m.space.Trouble(); trouble != "" {
-		return fmt.Errorf("there is no room for files of %d bytes: %s", bytes, trouble)
-	}
-	return fmt.Errorf("there is no room for files of %d bytes", bytes)
-}
+// littleSpace reports whether puts are refused for lack of disk space. m.space is set before the store and the log are opened.
+func (m *Member) littleSpace() bool { return m.space.Low() }
 
 // plan returns the sizes for the file system of a directory. If the size of the disk is
 // unknown, they are those for a large one.

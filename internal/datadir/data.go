@@ -37,8 +37,10 @@ type Options struct {
 	// which Close waits for.
 	Background func(func())
 	// Room, if set, returns an error if the disk has no room for that many more bytes. It is called
-	// for snapshots.
+	// for snapshots that are converted from or to another format.
 	Room func(bytes int64) error
+	// RoomToReceive, if set, is like Room. Receive calls it with the size of the store that will replace the one in force.
+	RoomToReceive func(bytes int64) error
 	// Pace, if set, is called when the tables of a snapshot are about to be verified. The verification
 	// calls rest before each read, and rest may sleep to leave time for requests.
 	Pace func() (rest func())

@@ -157,7 +157,7 @@ const mostReceived = 2
 // the archive and does nothing else.
 func (d *Data) Receive(index, term uint64, r io.Reader) error {
 	return d.receiveBy(index, term, r, func(dir string) error {
-		return unpack(d.directory.fs, dir, r, d.options.Room, d.options.Pace())
+		return unpack(d.directory.fs, dir, r, d.options.RoomToReceive, d.options.Pace())
 	})
 }
 

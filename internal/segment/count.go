@@ -10,8 +10,11 @@ type Counter struct {
 	live []int64
 }
 
-// NewCounter returns a counter for the present segments.
+// NewCounter returns a counter for the present segments. If their records are counted already, it ignores all records.
 func (l *Log) NewCounter() *Counter {
+	if l.counted.Load() {
+		return &Counter{set: newSet(nil)}
+	}
 	s := l.hold()
 	return &Counter{set: s, live: make([]int64, len(s.parts))}
 }

@@ -28,6 +28,8 @@ type Options struct {
 	// Unused, if set, is called when the last reader of a replaced segment has ended, so that a Rewrite can delete the file. It must not
 	// block.
 	Unused func()
+	// LittleSpace, if set, reports whether the disk is nearly full. Rewrite then replaces segments with little garbage, too.
+	LittleSpace func() bool
 }
 
 // Log is the records of a store. Its methods may be called from any goroutine. Records are appended in the order of their revisions.

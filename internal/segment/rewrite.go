@@ -23,14 +23,14 @@ type window struct {
 // more space than the needed records. Most segments gain more garbage over time, so they are cheaper to rewrite later.
 const patience = 4
 
-// urgency replaces patience if garbage takes more space than is free.
+// urgency replaces patience on a nearly full disk.
 const urgency = 0.25
 
 // sparsest returns the window of segments whose replacement gains most. A replacement must be worth its price,
 // and write at most room bytes. ok is false if no window qualifies. If there is more garbage than needed data, sparsest
-// halves the price, from patience down to 1, until it finds a window. If there is more garbage than room, it goes down to
+// halves the price, from patience down to 1, until it finds a window. If urgent is set, it goes down to
 // urgency. With more segments than files, one file fewer is worth a full segment.
-func sparsest(parts []part, files int, full, room int64) (best window, ok bool) {
+func sparsest(parts []part, files int, full, room int64, urgent bool) (best window, ok bool) {
 	perFile := full / fileShare
 	if len(parts) > files {
 		perFile = full
@@ -42,7 +42,7 @@ func sparsest(parts []part, files int, full, room int64) (best window, ok bool) 
 		garbage += parts[i].end - headerBytes - l
 	}
 	lowest := float64(patience)
-	if garbage > room {
+	if urgent {
 		lowest = urgency
 	} else if garbage > live {
 		lowest = 1
@@ -93,7 +93,8 @@ func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error
 	if err := l.sealSparse(); err != nil {
 		return false, err
 	}
-	return l.rewrite(needed, rest, func(parts []part) (window, bool) { return sparsest(parts, l.o.Files, l.full(parts), l.Room()) })
+	urgent := l.o.LittleSpace != nil && l.o.LittleSpace()
+	return l.rewrite(needed, rest, func(parts []part) (window, bool) { return sparsest(parts, l.o.Files, l.full(parts), l.Room(), urgent) })
 }
 
 // sealSparse seals the newest segment if most of it is garbage, and the disk is so full that this garbage matters. On a

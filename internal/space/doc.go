@@ -9,6 +9,6 @@
 //
 // Between two calls of Look the Watch counts the admitted bytes, and refuses writes once they may
 // have used up the free space above Plan.Low. The package has no clock and no goroutine. The owner
-// calls Look and KeepReserve regularly, on one goroutine. Any goroutine may call Admit, AdmitFiles,
-// AdmitDefragment, Low and Trouble.
+// calls Look and KeepReserve regularly, on one goroutine. Any goroutine may call the Admit methods,
+// Low and Trouble.
 package space

@@ -40,6 +40,7 @@ type Watch struct {
 	blind   bool // a failed measurement was logged
 
 	low       atomic.Bool
+	stored    atomic.Int64           // the size of the store at the last Look
 	allowance atomic.Int64           // bytes that may be written until the next Look
 	forFiles  atomic.Int64           // further bytes for which only the data directory has room
 	trouble   atomic.Pointer[string] // the result of Trouble
@@ -88,17 +89,25 @@ func (w *Watch) AdmitFiles(bytes int64) bool {
 	}
 }
 
-// AdmitDefragment is AdmitFiles for a file that replaces a larger one. That frees space, so the file may also use the
-// space between Plan.Low and Plan.Critical, which writes leave free. stored is the size of the store's files.
-func (w *Watch) AdmitDefragment(bytes, stored int64) bool {
-	if w.AdmitFiles(bytes) {
-		return true
-	}
+// AdmitDefragment is AdmitFiles for a step of a defragmentation. While writes are refused, the step may use the
+// headroom. Otherwise it may not, because writes would then be refused until Plan.Fine is reached.
+func (w *Watch) AdmitDefragment(bytes int64) bool {
+	return w.AdmitFiles(bytes) || w.Low() && w.hasHeadroom(bytes)
+}
+
+// AdmitSnapshot is AdmitFiles for a snapshot that replaces the store. If it is smaller than the store, it frees space,
+// and may use the headroom.
+func (w *Watch) AdmitSnapshot(bytes int64) bool {
+	return w.AdmitFiles(bytes) || bytes < w.stored.Load() && w.hasHeadroom(bytes)
+}
+
+// hasHeadroom measures whether bytes fit into the free space between Plan.Low and Plan.Critical, which writes do not use.
+func (w *Watch) hasHeadroom(bytes int64) bool {
 	u, err := Usage(w.o.FS, w.o.Data)
 	if err != nil {
 		return false
 	}
-	r := newRoom(w.o.Data, u, stored)
+	r := newRoom(w.o.Data, u, w.stored.Load())
 	return min(r.free, r.plan.Low)-bytes >= r.plan.Critical
 }
 
@@ -140,6 +149,7 @@ func (r *room) margin() int64 { return r.free - r.plan.Fine }
 // before it is open.
 func (w *Watch) Look(stored int64) {
 	w.looks++
+	w.stored.Store(stored)
 	data, okData := w.measure(w.o.Data, stored)
 	if okData {
 		data.free += w.giveUp(data)

@@ -264,3 +264,22 @@ func TestFits_IgnoresASmallDiskOfTheLog(t *testing.T) {
 	require.True(t, w.Admit(1))
 	require.False(t, w.Admit(size), "the log has no room for that")
 }
+
+func TestHeadroom_IsForFilesThatFreeSpace(t *testing.T) {
+	const stored = 100 * mib
+	plan := PlanFor(size, stored)
+	d, w, _ := world(t)
+	d.leave("/data", plan.Low+mib)
+	w.Look(stored)
+	require.False(t, w.AdmitDefragment(64*mib), "puts would be refused afterwards")
+	require.True(t, w.AdmitSnapshot(stored-1))
+	require.False(t, w.AdmitSnapshot(stored), "it frees nothing")
+
+	d.leave("/data", plan.Critical+64*mib)
+	w.Look(stored)
+	require.False(t, w.AdmitFiles(1))
+	for _, admit := range []func(int64) bool{w.AdmitDefragment, w.AdmitSnapshot} {
+		require.True(t, admit(64*mib))
+		require.False(t, admit(65*mib))
+	}
+}

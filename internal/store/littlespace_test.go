@@ -2,7 +2,9 @@ package store
 
 import (
 	"math/rand/v2"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -79,8 +81,8 @@ func TestOpen_DeletesUnfinishedSegmentsBeforeItWrites(t *testing.T) {
 
 // An operator deletes two fifths of the keys to make room.
 func TestTidy_FreesScatteredGarbageIfSpaceIsShort(t *testing.T) {
-	fs := disk.New()
-	s, err := Open(Options{FS: fs, Dir: testDir, SegmentBytes: 1_000_000, DisableAutomaticCompactions: true})
+	var little atomic.Bool
+	s, err := Open(Options{FS: disk.New(), Dir: testDir, SegmentBytes: 1_000_000, LittleSpace: little.Load})
 	require.NoError(t, err)
 	defer s.Close()
 	s.Counted()
@@ -92,11 +94,29 @@ func TestTidy_FreesScatteredGarbageIfSpaceIsShort(t *testing.T) {
 		}
 	}
 	require.NoError(t, b.Commit())
+	s.Reclaim()
 	require.NoError(t, s.tidy())
 	require.Greater(t, s.records.Bytes(), int64(10_000_000), "with much space, the garbage waits")
 
-	fs.SetCapacity(fs.Used() + 1<<20)
-	require.NoError(t, s.tidy())
-	require.Less(t, s.records.Bytes(), int64(8_500_000))
+	little.Store(true)
+	s.Reclaim()
+	require.Eventually(t, func() bool { return s.records.Bytes() < 6_500_000 }, time.Minute, time.Millisecond)
 	require.Len(t, scan(t, s.Records(Revision{}, Revision{})), 60)
+}
+
+// A restore loads the index from a store that it has just written.
+func TestCounter_DoesNotCountTwice(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	noisy(t, s, 10)
+	c, b := s.NewCounter(), s.NewBatch()
+	for main := int64(1); main <= 10; main++ {
+		c.Add(Revision{Main: main}, 100_000)
+		b.DeleteRecord(Revision{Main: main}, false, 100_000)
+	}
+	require.NoError(t, c.Close())
+	s.Counted()
+	require.NoError(t, b.Commit())
+	require.NoError(t, s.Defragment(t.Context(), nil))
+	require.Less(t, s.records.Bytes(), int64(1000))
 }

@@ -36,6 +36,9 @@ type Options struct {
 	// sleep to leave time for requests.
 	Pace func() (rest func())
 
+	// LittleSpace, if set, reports whether the disk is nearly full. Segments with little garbage are then rewritten, too.
+	LittleSpace func() bool
+
 	// SampleTimeout, if set, is called when a commit, a flush or MayStall begins to wait for the engine's metrics. The wait ends when the
 	// returned channel receives. MayStall then returns true until the metrics arrive. Without SampleTimeout the wait has no limit.
 	SampleTimeout func() <-chan time.Time

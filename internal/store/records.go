@@ -146,12 +146,15 @@ func (s *Store) drop(records []segment.Dropped) {
 }
 
 // Reclaim makes the store free the space of deleted records, in the background. A compaction of the key history
-// deletes records in many batches. Call Reclaim after the last batch, so that each segment is replaced once.
+// deletes records in many batches. Call Reclaim after the last batch, so that each segment is replaced once. Call it
+// also while Options.LittleSpace reports true.
 func (s *Store) Reclaim() {
-	if s.tidying.due.Swap(false) {
+	if s.tidying.due.Swap(false) || s.littleSpace() {
 		s.tidying.wake()
 	}
 }
+
+func (s *Store) littleSpace() bool { return s.opts.LittleSpace != nil && s.opts.LittleSpace() }
 
 // Counter counts records that are needed, so that the store finds the files with garbage. One goroutine uses it.
 type Counter = segment.Counter

@@ -54,7 +54,10 @@ type Store struct {
 // name of the file.
 func Open(o Options) (*Store, error) {
 	s := &Store{opts: o.withDefaults()}
-	s.records = segment.New(segment.Options{FS: s.opts.FS, Dir: s.opts.Dir, Bytes: s.opts.SegmentBytes, Files: s.opts.MaxOpenFiles / 4, ReadOnly: s.opts.ReadOnly, Unused: s.tidying.wake})
+	s.records = segment.New(segment.Options{
+		FS: s.opts.FS, Dir: s.opts.Dir, Bytes: s.opts.SegmentBytes, Files: s.opts.MaxOpenFiles / 4, ReadOnly: s.opts.ReadOnly,
+		Unused: s.tidying.wake, LittleSpace: s.littleSpace,
+	})
 	s.death.signal, s.failed = make(chan struct{}), make(chan struct{})
 	s.users.idle = make(chan struct{})
 	opened := make(chan error, 1)
