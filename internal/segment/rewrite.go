@@ -26,7 +26,7 @@ const patience = 4
 // urgency replaces patience on a nearly full disk.
 const urgency = 0.25
 
-// sparsest returns the window of segments whose replacement gains most. A replacement must be worth its price,
+// sparsest returns the window of segments with the highest gain. A replacement must be worth its price,
 // and write at most room bytes. ok is false if no window qualifies. If there is more garbage than needed data, sparsest
 // halves the price, from patience down to 1, until it finds a window. If urgent is set, it goes down to
 // urgency. With more segments than files, one file fewer is worth a full segment.
