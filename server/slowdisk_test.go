@@ -117,7 +117,7 @@ func TestSlowDisk_DelaysNoOtherCalls(t *testing.T) {
 	require.NoError(t, <-cold)
 }
 
-// A compaction hashes all records. While it waits for the disk, writes go on. A comparison of members waits for that
+// A compaction reads records for its hash. While it waits for the disk, writes go on. A comparison of members waits for that
 // hash, and does not read the records again.
 func TestSlowDisk_CompactionDelaysNoWrites(t *testing.T) {
 	t.Parallel()
