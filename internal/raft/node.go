@@ -69,6 +69,7 @@ type Node struct {
 	// term.
 	appliedTerm uint64
 	conf        *raftpb.ConfState // the configuration at the applied index
+	confIndex   uint64            // no applied entry after this index has changed the configuration
 	learner     bool
 	departure   departure
 	// promised is the commit index at the time when the last configuration change was applied. A voter that the
@@ -163,6 +164,7 @@ func New(c Config) (*Node, error) {
 		log:         log,
 		gate:        gate{synced: c.HardState.GetTerm()},
 		conf:        log.confState,
+		confIndex:   c.Applied,
 		applied:     c.Applied,
 		appliedTerm: appliedTerm,
 		final:       hard.GetCommit(),

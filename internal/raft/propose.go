@@ -15,7 +15,7 @@ var ErrDropped = raft.ErrProposalDropped
 // the entries is in a log, and none ever will be.
 func (n *Node) Propose(entries []*raftpb.Entry) error {
 	if !n.Status().IsLeader || !n.mayOmitData(entries) {
-		return n.propose(entries)
+		return n.propose(entries, nil)
 	}
 	// On a leader, the library copies the entries. To avoid copying their data, it is detached
 	// here and attached to the copies before they leave the Node.
@@ -23,7 +23,7 @@ func (n *Node) Propose(entries []*raftpb.Entry) error {
 	for i, e := range entries {
 		data[i], e.Data = e.Data, nil
 	}
-	err := n.propose(entries)
+	err := n.propose(entries, nil)
 	if err == nil {
 		n.collect()
 		entries = n.out.Appends[len(n.out.Appends)-1].Entries
@@ -71,7 +71,8 @@ func (n *Node) onItsWay(index uint64) (is bool) {
 	return is
 }
 
-func (n *Node) propose(entries []*raftpb.Entry) error {
+// propose steps a MsgProp. checkedAt is nil except for a configuration change; see Outdated.
+func (n *Node) propose(entries []*raftpb.Entry, checkedAt *uint64) error {
 	// Status reports no leader if the leader was removed. The library would still forward the proposal to that
 	// member, and the proposal would be lost without an error.
 	if n.Status().Leader == 0 {
@@ -80,6 +81,7 @@ func (n *Node) propose(entries []*raftpb.Entry) error {
 	return n.raw.Step(&raftpb.Message{
 		Type:    raftpb.MsgProp.Enum(),
 		From:    proto.Uint64(n.id),
+		Index:   checkedAt,
 		Entries: entries,
 	})
 }
@@ -95,13 +97,29 @@ func (n *Node) ProposeChange(data []byte) error {
 		return ErrDropped
 	}
 	entries := []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Data: data}}
-	if err := n.propose(entries); err != nil {
+	if err := n.propose(entries, proto.Uint64(n.applied)); err != nil {
 		return err
 	}
 	if entries[0].GetType() != raftpb.EntryConfChange {
 		return ErrDropped // the library has replaced it by an empty entry
 	}
 	return nil
+}
+
+// Outdated returns a rejection for the sender of a MsgProp if this member leads, and has applied a configuration
+// change that the sender had not applied when it called ProposeChange. The caller must not step m then.
+// Otherwise Outdated returns nil.
+//
+// The Index of m is the applied index of the sender. Other programs and earlier versions set none, and get no
+// rejection. A rejection is a MsgProp with Reject set; its RejectHint is the index that the sender must apply.
+func (n *Node) Outdated(m *raftpb.Message) *raftpb.Message {
+	if m.GetIndex() == 0 || m.GetIndex() >= n.confIndex || !n.Status().IsLeader {
+		return nil
+	}
+	return &raftpb.Message{
+		Type: raftpb.MsgProp.Enum(), From: proto.Uint64(n.id), To: m.From, Entries: m.Entries,
+		Reject: proto.Bool(true), RejectHint: proto.Uint64(n.confIndex),
+	}
 }
 
 // StepProposals processes a MsgProp from another member. If it returns ErrDropped, the proposals are in no log

@@ -201,7 +201,7 @@ func (n *Node) installed(s *raftpb.SnapshotMetadata) {
 // configured records the configuration in force.
 func (n *Node) configured(conf *raftpb.ConfState) {
 	was := isMember(n.conf, n.id)
-	n.conf = conf
+	n.conf, n.confIndex = conf, n.applied
 	n.learner = slices.Contains(conf.GetLearners(), n.id)
 	n.departure.removed = !isMember(conf, n.id) && (was || n.departure.removed)
 }

@@ -37,6 +37,7 @@ type Core struct {
 	held      []proposal // not accepted by raft: there is no leader, or it is changing
 	relayed   relayed
 	forwarded forwarded
+	changes   []forwardedChange
 	offerAt   bool // held and relayed may be proposed again
 	away      away
 	pause     pause

@@ -63,6 +63,9 @@ func (r *Core) offer(proposals []proposal) {
 		r.tenure.last = proposals[n-1].id
 		if !s.IsLeader {
 			r.forwarded.add(s.Term, proposals[:n])
+			if proposals[0].change {
+				r.changes = append(r.changes, forwardedChange{proposal: proposals[0]})
+			}
 		}
 		proposals = proposals[n:]
 	}
@@ -140,6 +143,7 @@ func entries(proposals []proposal) []*raftpb.Entry {
 // offerHeld offers held proposals again, unless their callers have timed out. Those of other
 // members come first.
 func (r *Core) offerHeld() {
+	r.retryChanges()
 	if !r.offerAt || len(r.held)+len(r.relayed.messages) == 0 || r.c.Node.Status().Leader == 0 {
 		return
 	}

@@ -32,11 +32,15 @@ type keptMessage struct {
 
 // relay processes proposals of another member.
 func (r *Core) relay(m *raftpb.Message) {
+	if m.GetReject() {
+		r.noteRejection(m)
+		return
+	}
 	k := &r.relayed
 	if r.noteDeposition(); r.now < k.resume && !r.c.Node.Status().IsLeader {
 		return
 	}
-	if !r.handsOver(m) && len(k.messages) == 0 && r.accepts(m) {
+	if r.rejects(m) || !r.handsOver(m) && len(k.messages) == 0 && r.accepts(m) {
 		return
 	}
 	if size := proto.Size(m); k.bytes+size <= maxRelayedBytes {
@@ -73,7 +77,7 @@ func (r *Core) relayAgain() {
 	n := 0
 	for ; n < len(k.messages); n++ {
 		one := k.messages[n]
-		if one.deadline > r.now && !r.accepts(one.Message) {
+		if one.deadline > r.now && !r.rejects(one.Message) && !r.accepts(one.Message) {
 			break
 		}
 		k.bytes -= one.size

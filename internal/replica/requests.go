@@ -42,7 +42,7 @@ func (r *Core) ProposeInTerm(term, id uint64, data []byte, c Caller) error {
 // ProposeChange does the same as Propose for a configuration change, a raftpb.ConfChange with that ID. The limit
 // maxGap does not apply. The change is held until earlier changes are applied. The callback allowed, if not nil,
 // is called on the loop's goroutine before each attempt. If it returns an error, c gets that error and nothing
-// was logged.
+// was logged. A leader of this version logs no other change between the last call of allowed and this change.
 func (r *Core) ProposeChange(id uint64, data []byte, allowed func() error, c Caller) error {
 	return r.enqueue(proposal{id: id, data: data, caller: c, change: true, allowed: allowed})
 }
