@@ -17,7 +17,7 @@ func (c *Conn) account() string {
 	in, out := &c.mu.in, &c.mu.out
 	left := [...]int{
 		c.s.limits.ConnWindow - int(in.window+in.credit), int(in.partial), int(in.granted), len(c.mu.calls), c.mu.headers,
-		out.queued, out.streamed, c.mu.rooms.promised, len(c.mu.deadlines.h),
+		out.queued, out.streamed, c.mu.rooms[mainLane].promised + c.mu.rooms[writeLane].promised, len(c.mu.deadlines.h),
 	}
 	if left == [len(left)]int{} {
 		return ""
@@ -52,7 +52,7 @@ func TestConn_EndedCallsLeaveNothing(t *testing.T) {
 
 // anything sends calls of all kinds, with data that fits them or not, and resets all of them at the end.
 func (p *rawPeer) anything(r *rand.Rand) {
-	methods := []string{"Echo", "Size", "Keep", "Bidi", "Sum", "Pour", "Wait", "Nothing"}
+	methods := []string{"Echo", "Size", "Keep", "Write", "Bidi", "Sum", "Pour", "Wait", "Nothing"}
 	messages := []string{"", "30000", "3 30000", string(make([]byte, 100)), string(make([]byte, 20_000)), string(make([]byte, 140_000))}
 	next := uint32(1)
 	var rest [][]byte // of the messages, by call

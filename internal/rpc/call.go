@@ -450,7 +450,7 @@ func (c *Conn) closeLocked(call *Call) {
 		call.early = 0
 	}
 	c.ungrantLocked(call)
-	if len(c.mu.rooms.waiting) > 0 || call.promised > 0 {
+	if len(c.mu.rooms[mainLane].waiting)+len(c.mu.rooms[writeLane].waiting) > 0 || call.promised > 0 {
 		c.leaveRoomsLocked(call)
 	}
 	for _, m := range call.inbox {
@@ -487,10 +487,7 @@ func (c *Conn) closeLocked(call *Call) {
 		c.local.moved.Broadcast()
 		return
 	}
-	if c.mu.kickOn && c.roomLocked() {
-		c.mu.kickOn = false
-		c.kickLocked()
-	}
+	c.kickForHeldLocked()
 	if len(c.mu.calls) == 0 {
 		c.emptyLocked()
 	}

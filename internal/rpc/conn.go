@@ -36,9 +36,8 @@ type Conn struct {
 	dec        *hpack.Decoder
 	block      blockReader // the header block being received
 	maxID      uint32      // the highest stream ID of the client
-	held       []*Call     // complete calls that wait for their handler's turn
+	held       [numLanes]heldCalls
 	free       []*Call     // finished calls that can be reused
-	sweepAt    int         // length of held at which it is searched for ended calls
 	whole      []wholeCall // calls with a complete message but an open stream
 	ran        bool        // an inline handler ran since the last call of Options.OnBurstHandled
 	burstAt    int64       // when the engine began to process the present input
@@ -60,13 +59,13 @@ type Conn struct {
 		headers   int // bytes in the headers of open calls
 		out       outbox
 		in        inbound
-		rooms     rooms
+		rooms     [numLanes]rooms
 
-		dead    bool  // nothing is read or written any more
-		err     error // why the connection ended
-		closing bool  // the last GOAWAY was written: flush and end
-		kicked  bool  // a read was interrupted on purpose
-		kickOn  bool  // interrupt the read when there is room for held calls
+		dead    bool           // nothing is read or written any more
+		err     error          // why the connection ended
+		closing bool           // the last GOAWAY was written: flush and end
+		kicked  bool           // a read was interrupted on purpose
+		kickOn  [numLanes]bool // interrupt the read when there is room for held calls
 		batch   *Batch
 
 		drainPhase drainPhase
@@ -284,8 +283,7 @@ func (c *Conn) settle() error {
 			c.mu.Unlock()
 			return err
 		}
-		runnable := len(c.held) > 0 && c.roomLocked()
-		c.mu.kickOn = len(c.held) > 0 && !runnable
+		runnable := c.runnableLocked()
 		c.mu.Unlock()
 		if !runnable {
 			return nil
@@ -297,10 +295,10 @@ func (c *Conn) settle() error {
 	}
 }
 
-// roomLocked reports whether another handler may run: the replies that wait for the socket or for the client's
-// windows, plus the room reserved for replies, do not exceed the limit WriteBuffer.
-func (c *Conn) roomLocked() bool {
-	return c.mu.out.replies()+c.mu.rooms.promised <= c.s.limits.WriteBuffer
+// roomLocked reports whether another handler of a lane may run: the replies that wait for the socket or for the client's
+// windows, plus the room reserved in the lane, do not exceed the limit WriteBuffer.
+func (c *Conn) roomLocked(l lane) bool {
+	return c.mu.out.replies()+c.mu.rooms[l].promised <= c.s.limits.WriteBuffer
 }
 
 // dieLocked ends the connection now. Reads then fail, and the writer and all goroutines that wait for room

@@ -179,7 +179,7 @@ func (c *Conn) onTrailers(id uint32, end bool, h *headers) error {
 	}
 	call.remoteEnded = true
 	answered := call.answered
-	room := c.roomLocked()
+	room := c.roomLocked(call.lane())
 	if call.lingers {
 		c.closeLocked(call)
 	}
@@ -344,74 +344,10 @@ func (c *Conn) endUnary(call *Call) {
 		c.mu.Lock()
 		total := call.early
 		c.completeLocked(call)
-		room := c.roomLocked()
+		room := c.roomLocked(call.lane())
 		c.mu.Unlock()
 		c.ready(call, total, room)
 	}
-}
-
-// ready runs a complete call, or queues it if other calls are queued, InlineBudget is used up, or
-// too many replies wait.
-func (c *Conn) ready(call *Call, bytes int64, room bool) {
-	call.begun, call.owed = true, bytes
-	if len(c.held) == 0 && room {
-		if call.started = c.s.now(); call.started-c.burstAt < int64(c.s.limits.InlineBudget) {
-			c.run(call)
-			return
-		}
-	}
-	if call.inFrame {
-		call.asm.buf = append(call.asm.buf[:0], call.payload...)
-		call.payload, call.inFrame = call.asm.buf, false
-	}
-	if c.held = append(c.held, call); len(c.held) > c.sweepAt {
-		c.sweepHeld()
-	}
-}
-
-// fewHeld is the minimum growth of Conn.held between two sweeps for ended calls.
-const fewHeld = 1024
-
-// sweepHeld removes calls that have ended before their turn.
-func (c *Conn) sweepHeld() {
-	kept := c.held[:0]
-	for _, call := range c.held {
-		if call.Finished() {
-			c.run(call) // for an ended call, run only cleans up
-		} else {
-			kept = append(kept, call)
-		}
-	}
-	clear(c.held[len(kept):])
-	c.held, c.sweepAt = kept, fewHeld+2*len(kept)
-}
-
-// runHeld runs waiting calls for the time of one InlineBudget.
-func (c *Conn) runHeld() {
-	if len(c.held) == 0 {
-		return
-	}
-	c.burstAt = c.s.now()
-	now, done := c.burstAt, 0
-	for done < len(c.held) {
-		c.mu.Lock()
-		room := c.roomLocked() && !c.mu.dead
-		c.mu.Unlock()
-		if !room {
-			break
-		}
-		call := c.held[done]
-		c.held[done] = nil
-		done++
-		call.started = now
-		c.run(call)
-		if now = c.s.now(); now-c.burstAt >= int64(c.s.limits.InlineBudget) {
-			break
-		}
-	}
-	n := copy(c.held, c.held[done:])
-	clear(c.held[n:])
-	c.held = c.held[:n]
 }
 
 // run calls an inline handler.

@@ -46,7 +46,7 @@ type Limits struct {
 	// WriteBuffer limits the replies that wait on a connection. Above the limit, no new handler
 	// runs. If the output that waits for the socket alone exceeds it, reading stops, too. Stream
 	// data that waits for the client's windows counts against StreamBuffer instead. WriteBuffer
-	// defaults to 1 MiB.
+	// defaults to 1 MiB. Calls of a method with Method.Writes may reserve as much again.
 	WriteBuffer int
 	// StreamBuffer is how many bytes may wait on a Stream before Send blocks. The default is 64
 	// KiB.

@@ -304,7 +304,7 @@ func (c *Conn) onData(f *http2.DataFrame) error {
 			c.mu.out.ctl = appendWindowUpdate(c.mu.out.ctl, call.id, pad)
 		}
 	}
-	room, answered := c.roomLocked(), call.answered
+	room, answered := c.roomLocked(call.lane()), call.answered
 	if answered {
 		c.creditLocked(int64(len(data)))
 		if call.lingers && end {

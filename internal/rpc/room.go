@@ -8,7 +8,7 @@ import (
 // A handler that answers on a worker, or after a wait, does not notice that the client has stopped
 // reading. So it must call ReserveReply before it makes a large reply.
 
-// rooms has the calls that wait for room, and the reserved bytes. Conn.mu guards it.
+// rooms has the calls of a lane that wait for room, and the reserved bytes. Conn.mu guards it.
 type rooms struct {
 	promised int // reserved for replies that are being made
 	waiting  []roomCall
@@ -34,11 +34,11 @@ func (call *Call) ReserveReply(size int, ready func()) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := &c.mu.rooms
+	r := &c.mu.rooms[call.lane()]
 	switch {
 	case call.answered, call.closed, c.mu.dead, call.promised > 0:
 		return true
-	case len(r.waiting) == 0 && c.roomLocked():
+	case len(r.waiting) == 0 && c.roomLocked(call.lane()):
 		r.promised += size
 		call.promised = size
 		return true
@@ -53,7 +53,7 @@ func (call *Call) ReserveReply(size int, ready func()) bool {
 // is answered, becomes a stream, or is closed.
 func (c *Conn) madeLocked(call *Call) {
 	if call.promised > 0 {
-		c.mu.rooms.promised -= call.promised
+		c.mu.rooms[call.lane()].promised -= call.promised
 		call.promised = 0
 		c.giveRoomLocked()
 	}
@@ -62,7 +62,7 @@ func (c *Conn) madeLocked(call *Call) {
 // leaveRoomsLocked releases the reservation of an ended call, or its place among the waiting
 // calls.
 func (c *Conn) leaveRoomsLocked(call *Call) {
-	r := &c.mu.rooms
+	r := &c.mu.rooms[call.lane()]
 	if call.waitsForRoom {
 		call.waitsForRoom = false
 		if r.gone++; r.gone > max(fewGone, len(r.waiting)/2) {
@@ -76,8 +76,14 @@ func (c *Conn) leaveRoomsLocked(call *Call) {
 
 // giveRoomLocked calls the waiting callbacks, as far as there is room.
 func (c *Conn) giveRoomLocked() {
-	r := &c.mu.rooms
-	for len(r.waiting) > 0 && c.roomLocked() && !c.mu.dead {
+	for l := range numLanes {
+		c.giveLaneRoomLocked(l)
+	}
+}
+
+func (c *Conn) giveLaneRoomLocked(l lane) {
+	r := &c.mu.rooms[l]
+	for len(r.waiting) > 0 && c.roomLocked(l) && !c.mu.dead {
 		one := r.waiting[0]
 		r.waiting[0] = roomCall{}
 		r.waiting = r.waiting[1:]
@@ -126,7 +132,7 @@ func (call *Call) endTurn(reply int) {
 	c.mu.Lock()
 	if call.oneReply && call.promised == 0 && !call.answered && !call.closed {
 		call.promised = reply // until it is written
-		c.mu.rooms.promised += reply
+		c.mu.rooms[call.lane()].promised += reply
 	}
 	c.mu.Unlock()
 	c.webTurn.Unlock()

@@ -75,7 +75,7 @@ func TestReserveReply_CallsWaitersInOrder(t *testing.T) {
 	look("all calls are answered", 2, 4, 5)
 	c := calls[0].conn
 	c.mu.Lock()
-	if r := c.mu.rooms; r.promised != 0 || len(r.waiting) != 0 {
+	if r := c.mu.rooms[mainLane]; r.promised != 0 || len(r.waiting) != 0 {
 		t.Errorf("%d bytes are still reserved, and %d calls wait", r.promised, len(r.waiting))
 	}
 	c.mu.Unlock()
@@ -101,4 +101,32 @@ func TestReserveReply_StreamsNeedNone(t *testing.T) {
 	p.alive(5)
 	close(let)
 	p.wantStatus(1, "0")
+}
+
+// A lane without room holds only its own calls. They run when it has room again, without further input.
+func TestReserveReply_LanesAreIndependent(t *testing.T) {
+	for full, other := range map[string]string{"Write": "Keep", "Keep": "Write"} {
+		t.Run(full, func(t *testing.T) {
+			h := start(t, func(o *Options) { o.Limits.WriteBuffer = 1000 })
+			p := rawDial(t, h)
+			next := func(id uint32) *Call {
+				t.Helper()
+				call := <-h.kept
+				if call.id != id || !call.ReserveReply(2000, nil) {
+					t.Fatalf("call %d ran, want call %d with room", call.id, id)
+				}
+				return call
+			}
+			p.call(1, full, "x")
+			p.push()
+			first := next(1)
+			p.call(3, full, "x")
+			p.call(5, other, "x")
+			p.push()
+			next(5)
+			first.Reply(rawMessage("x"))
+			first.Flush()
+			next(3)
+		})
+	}
 }

@@ -41,6 +41,9 @@ type Method struct {
 	Path   string // "/etcdserverpb.KV/Put"
 	Inline InlineHandler
 	Stream StreamHandler
+	// Writes marks an inline method with calls that may keep the room for their replies for seconds; see
+	// Call.ReserveReply. The reservations of its gRPC calls delay only calls of such methods.
+	Writes bool
 }
 
 // Options has the methods and settings of a Server.

@@ -110,6 +110,7 @@ func (h *harness) methods() []Method {
 			c.Reply(rawMessage(c.Payload()))
 		}},
 		{Path: "/test.S/Keep", Inline: func(c *Call) { h.kept <- c.Keep() }},
+		{Path: "/test.S/Write", Inline: func(c *Call) { h.kept <- c.Keep() }, Writes: true},
 		{Path: "/test.S/Fail", Inline: func(c *Call) {
 			st, _ := status.New(codes.NotFound, "no such thing: 100% ünknown\n").WithDetails(wrapperspb.String("why"))
 			c.FailStatus(st, Field{"x-trailer-bin", "\x00\x01\xff"})

@@ -208,10 +208,7 @@ func (c *Conn) blockingWriter() (w io.Writer, piece int) {
 func (c *Conn) roomNowLocked() {
 	c.room.Broadcast()
 	c.giveRoomLocked()
-	if c.mu.kickOn && c.roomLocked() {
-		c.mu.kickOn = false
-		c.kickLocked()
-	}
+	c.kickForHeldLocked()
 }
 
 // controlLocked reports whether the client may cause one more control frame. If too many wait,

@@ -44,6 +44,7 @@ type forgetful struct {
 	conn     *grpc.ClientConn
 	promote  func() error                                // answers the promotion that member 1 forwards
 	alone    atomic.Bool                                 // the leader answers no read barrier
+	stalled  atomic.Bool                                 // the leader logs no proposal
 	proposed chan struct{}                               // holds something once a change has arrived
 	replace  func(*raftpb.ConfChange) *raftpb.ConfChange // returns what is logged instead of a change, nil for nothing
 	mu       struct {
@@ -135,6 +136,9 @@ func (f *forgetful) receive(messages []*raftpb.Message) {
 			f.mu.Unlock()
 			f.send(&raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), Index: proto.Uint64(last), Entries: m.GetEntries()})
 		case raftpb.MsgProp:
+			if f.stalled.Load() {
+				continue
+			}
 			if m.GetEntries()[0].GetType() == raftpb.EntryNormal {
 				for _, e := range m.GetEntries() {
 					f.append(&raftpb.Entry{Data: e.GetData()})

@@ -176,9 +176,9 @@ func (s *Service) Methods() []rpc.Method {
 	methods := []rpc.Method{
 		{Path: "/etcdserverpb.KV/Range", Inline: s.rangeKeys},
 		{Path: "/etcdserverpb.KV/RangeStream", Stream: s.rangeStream},
-		{Path: "/etcdserverpb.KV/Put", Inline: s.put},
-		{Path: "/etcdserverpb.KV/DeleteRange", Inline: s.deleteRange},
-		{Path: "/etcdserverpb.KV/Txn", Inline: s.txn},
+		{Path: "/etcdserverpb.KV/Put", Inline: s.put, Writes: true},
+		{Path: "/etcdserverpb.KV/DeleteRange", Inline: s.deleteRange, Writes: true},
+		{Path: "/etcdserverpb.KV/Txn", Inline: s.txn, Writes: true},
 		{Path: "/etcdserverpb.KV/Compact", Inline: s.compact},
 		{Path: "/etcdserverpb.Watch/Watch", Stream: s.watch},
 		{Path: "/etcdserverpb.Lease/LeaseGrant", Inline: s.leaseGrant},

@@ -1,0 +1,125 @@
+package rpc
+
+import "slices"
+
+// lane is a class of the calls of a connection. Each lane has its own queue of held calls and its own reservations
+// for replies. Calls keep their order only within a lane.
+type lane uint8
+
+const (
+	mainLane  lane = iota
+	writeLane      // see Method.Writes
+	numLanes
+)
+
+func (call *Call) lane() lane {
+	if call.m != nil && call.m.Writes {
+		return writeLane
+	}
+	return mainLane
+}
+
+// heldCalls has the complete calls of a lane that wait for their handler's turn.
+type heldCalls struct {
+	calls   []*Call
+	sweepAt int // length of calls at which it is searched for ended calls
+}
+
+// fewHeld is the minimum growth of heldCalls between two sweeps for ended calls.
+const fewHeld = 1024
+
+// ready runs a complete call, or holds it if its lane has held calls, InlineBudget is used up, or
+// too many replies wait.
+func (c *Conn) ready(call *Call, bytes int64, room bool) {
+	call.begun, call.owed = true, bytes
+	h := &c.held[call.lane()]
+	if len(h.calls) == 0 && room {
+		if call.started = c.s.now(); call.started-c.burstAt < int64(c.s.limits.InlineBudget) {
+			c.run(call)
+			return
+		}
+	}
+	if call.inFrame {
+		call.asm.buf = append(call.asm.buf[:0], call.payload...)
+		call.payload, call.inFrame = call.asm.buf, false
+	}
+	if h.calls = append(h.calls, call); len(h.calls) > h.sweepAt {
+		c.sweepHeld(h)
+	}
+}
+
+// sweepHeld removes calls that have ended before their turn.
+func (c *Conn) sweepHeld(h *heldCalls) {
+	kept := h.calls[:0]
+	for _, call := range h.calls {
+		if call.Finished() {
+			c.run(call) // for an ended call, run only cleans up
+		} else {
+			kept = append(kept, call)
+		}
+	}
+	clear(h.calls[len(kept):])
+	h.calls, h.sweepAt = kept, fewHeld+2*len(kept)
+}
+
+// runHeld runs held calls for the time of one InlineBudget. Of the lanes that have room, the one with the oldest
+// call comes first, so that no lane starves.
+func (c *Conn) runHeld() {
+	if len(c.held[mainLane].calls)+len(c.held[writeLane].calls) == 0 {
+		return
+	}
+	c.burstAt = c.s.now()
+	var done [numLanes]int
+	for now := c.burstAt; now-c.burstAt < int64(c.s.limits.InlineBudget); now = c.s.now() {
+		call := c.nextHeld(done)
+		if call == nil {
+			break
+		}
+		done[call.lane()]++
+		call.started = now
+		c.run(call)
+	}
+	for l := range numLanes {
+		c.held[l].calls = slices.Delete(c.held[l].calls, 0, done[l])
+	}
+}
+
+// nextHeld returns the held call that may run next, or nil. done has the number of calls to skip in each lane.
+func (c *Conn) nextHeld(done [numLanes]int) (next *Call) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for l := range numLanes {
+		rest := c.held[l].calls[done[l]:]
+		if len(rest) > 0 && c.roomLocked(l) && !c.mu.dead && (next == nil || rest[0].id < next.id) {
+			next = rest[0]
+		}
+	}
+	return next
+}
+
+// runnableLocked reports whether a held call may run. If none may, kickForHeldLocked interrupts the next read
+// when that changes.
+func (c *Conn) runnableLocked() bool {
+	for l := range numLanes {
+		c.mu.kickOn[l] = len(c.held[l].calls) > 0
+	}
+	return c.takeKickLocked()
+}
+
+// kickForHeldLocked interrupts the read if a held call has room now.
+func (c *Conn) kickForHeldLocked() {
+	if c.takeKickLocked() {
+		c.kickLocked()
+	}
+}
+
+// takeKickLocked reports whether a lane in kickOn has room, and clears kickOn in that case.
+func (c *Conn) takeKickLocked() bool {
+	for l := range numLanes {
+		if c.mu.kickOn[l] && c.roomLocked(l) {
+			c.mu.kickOn = [numLanes]bool{}
+			return true
+		}
+	}
+	return false
+}
