@@ -28,12 +28,11 @@ type heldCalls struct {
 // fewHeld is the minimum growth of heldCalls between two sweeps for ended calls.
 const fewHeld = 1024
 
-// ready runs a complete call, or holds it if its lane has held calls, InlineBudget is used up, or
+// ready runs a complete call, or holds it if other calls are held, InlineBudget is used up, or
 // too many replies wait.
 func (c *Conn) ready(call *Call, bytes int64, room bool) {
 	call.begun, call.owed = true, bytes
-	h := &c.held[call.lane()]
-	if len(h.calls) == 0 && room {
+	if !c.holds() && room {
 		if call.started = c.s.now(); call.started-c.burstAt < int64(c.s.limits.InlineBudget) {
 			c.run(call)
 			return
@@ -43,10 +42,14 @@ func (c *Conn) ready(call *Call, bytes int64, room bool) {
 		call.asm.buf = append(call.asm.buf[:0], call.payload...)
 		call.payload, call.inFrame = call.asm.buf, false
 	}
+	h := &c.held[call.lane()]
 	if h.calls = append(h.calls, call); len(h.calls) > h.sweepAt {
 		c.sweepHeld(h)
 	}
 }
+
+// holds reports whether any lane has held calls.
+func (c *Conn) holds() bool { return len(c.held[mainLane].calls)+len(c.held[writeLane].calls) > 0 }
 
 // sweepHeld removes calls that have ended before their turn.
 func (c *Conn) sweepHeld(h *heldCalls) {
@@ -65,7 +68,7 @@ func (c *Conn) sweepHeld(h *heldCalls) {
 // runHeld runs held calls for the time of one InlineBudget. Of the lanes that have room, the one with the oldest
 // call comes first, so that no lane starves.
 func (c *Conn) runHeld() {
-	if len(c.held[mainLane].calls)+len(c.held[writeLane].calls) == 0 {
+	if !c.holds() {
 		return
 	}
 	c.burstAt = c.s.now()
