@@ -47,6 +47,7 @@ func (r *Core) retryChanges() {
 		if change.retryAt == 0 || r.c.Node.Status().Applied < change.retryAt {
 			return !r.calls.has(change.id)
 		}
+		change.retried = true
 		r.held, r.offerAt = append(r.held, change.proposal), true
 		return true
 	})

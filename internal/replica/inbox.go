@@ -42,6 +42,7 @@ type proposal struct {
 	data     []byte
 	caller   Caller
 	change   bool         // data is a configuration change
+	retried  bool         // a leader has rejected the change, so later proposals may have passed it
 	allowed  func() error // returns an error if the change is not allowed now; may be nil
 	term     uint64       // the term in which this member must lead to propose it; 0 for any
 	deadline int64        // tick of its timeout

@@ -65,3 +65,38 @@ func TestProposal_TimesOutEarlyOnlyIfItsLeaderHasFailed(t *testing.T) {
 		})
 	}
 }
+
+// The leader rejects a change, and fails after the second attempt. A proposal between the attempts is an orphan, too.
+func TestProposal_TimesOutEarlyAfterARejectedChange(t *testing.T) {
+	core, _ := follower(t, nil)
+	core.c.State = forgetful{}
+	receive := func(m *raftpb.Message) {
+		m.From, m.To = proto.Uint64(2), proto.Uint64(1)
+		require.NoError(t, core.Receive(m))
+		require.NoError(t, core.Turn())
+	}
+	beginTerm := func(n uint64) { // commits entry n of term n
+		receive(&raftpb.Message{
+			Type: raftpb.MsgApp.Enum(), Term: &n, Index: proto.Uint64(n - 1), LogTerm: proto.Uint64(n - 1), Commit: &n,
+			Entries: []*raftpb.Entry{{Term: &n, Index: &n}},
+		})
+	}
+	tick := func() {
+		core.Tick()
+		require.NoError(t, core.Turn())
+	}
+	beginTerm(1)
+	change, put, checks := make(answered, 1), make(answered, 1), 0
+	require.NoError(t, core.ProposeChange(7, []byte("a"), func() error { checks++; return nil }, change))
+	require.NoError(t, core.Propose(8, []byte("b"), put))
+	require.NoError(t, core.Turn())
+	receive(&raftpb.Message{Type: raftpb.MsgProp.Enum(), Reject: proto.Bool(true), RejectHint: proto.Uint64(1), Entries: []*raftpb.Entry{{Data: []byte("a")}}})
+	require.Equal(t, 2, checks)
+	for range 10 {
+		tick()
+	}
+	beginTerm(2)
+	tick()
+	require.Len(t, change, 1)
+	require.Len(t, put, 1)
+}

@@ -60,7 +60,9 @@ func (r *Core) offer(proposals []proposal) {
 		}
 		s := r.c.Node.Status()
 		r.noteTerm(s.Term)
-		r.tenure.last = proposals[n-1].id
+		if last := &proposals[n-1]; !last.retried || r.tenure.last == 0 {
+			r.tenure.last = last.id
+		}
 		if !s.IsLeader {
 			r.forwarded.add(s.Term, proposals[:n])
 			if proposals[0].change {
