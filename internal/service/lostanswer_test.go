@@ -45,6 +45,7 @@ type forgetful struct {
 	promote  func() error                                // answers the promotion that member 1 forwards
 	alone    atomic.Bool                                 // the leader answers no read barrier
 	stalled  atomic.Bool                                 // the leader logs no proposal
+	dropped  atomic.Int64                                // the proposals that arrived meanwhile
 	proposed chan struct{}                               // holds something once a change has arrived
 	replace  func(*raftpb.ConfChange) *raftpb.ConfChange // returns what is logged instead of a change, nil for nothing
 	mu       struct {
@@ -137,6 +138,7 @@ func (f *forgetful) receive(messages []*raftpb.Message) {
 			f.send(&raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), Index: proto.Uint64(last), Entries: m.GetEntries()})
 		case raftpb.MsgProp:
 			if f.stalled.Load() {
+				f.dropped.Add(int64(len(m.GetEntries())))
 				continue
 			}
 			if m.GetEntries()[0].GetType() == raftpb.EntryNormal {
@@ -224,6 +226,14 @@ func TestMemberPromote_LostAnswer(t *testing.T) {
 			f.promotes()
 			return errs.Timeout
 		}, nil},
+		"the next leader finds the larger cluster unhealthy": {3, func(f *forgetful, attempt int) error {
+			if attempt == 1 {
+				f.promotes()
+				return io.ErrUnexpectedEOF
+			}
+			return errs.Unhealthy
+		}, nil},
+		"the cluster is unhealthy":      {3, func(*forgetful, int) error { return errs.Unhealthy }, errs.Unhealthy},
 		"the leader gives up before it": {3, func(*forgetful, int) error { return errs.Timeout }, errs.Timeout},
 		"the leader refuses":            {3, func(*forgetful, int) error { return errs.LearnerNotReady }, errs.LearnerNotReady},
 		"a voter cannot be promoted": {2, func(_ *forgetful, attempt int) error {

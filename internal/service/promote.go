@@ -46,7 +46,9 @@ func (s *Service) Promote(ctx context.Context, id uint64, authorization string) 
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		err = proposer.ContextError(limited)
 	}
-	if err != nil && isLost(err) && before.Learner && s.isVoter(ctx, id) {
+	// The strict check of a later attempt may fail because an earlier attempt has added the voter.
+	unsure := isLost(err) || errors.Is(err, errs.Unhealthy) || errors.Is(err, errs.MemberNotEnoughStarted)
+	if unsure && before.Learner && s.isVoter(ctx, id) {
 		return nil
 	}
 	return err
