@@ -116,6 +116,26 @@ func (s *Service) admitHeavy(c *rpc.Call) bool {
 	return true
 }
 
+// maxPendingCopies limits the bytes that pending writes copy with ignore_value. Their requests are small, so the limits of
+// the log do not bound them, and the checks of quota and disk see only applied writes.
+const maxPendingCopies = 256 << 20
+
+// admitCopies reports whether a write that copies so many bytes may be proposed. If so, releaseCopies must follow.
+// A write above the limit is admitted if no other one is pending.
+func (s *Service) admitCopies(bytes int64) bool {
+	if bytes == 0 || s.copying.Add(bytes) <= max(maxPendingCopies, bytes) {
+		return true
+	}
+	s.releaseCopies(bytes)
+	return false
+}
+
+func (s *Service) releaseCopies(bytes int64) {
+	if bytes > 0 {
+		s.copying.Add(-bytes)
+	}
+}
+
 // readsForAnswer reports whether any of ops reads records for its answer. Most writes read none,
 // and need no estimate from the index.
 func readsForAnswer(ops []*etcdserverpb.RequestOp) bool {

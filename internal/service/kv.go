@@ -159,7 +159,8 @@ func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, ad
 		s.afterBarrier(c, func() { s.putAgain(c, true, admitted) })
 		return
 	}
-	if err == nil && !s.hasRoom(machine.CostOfPut(r), machine.CopiedByPut(s.c.Machine.View().Keys, r)) {
+	copied := machine.CopiedByPut(s.c.Machine.View().Keys, r)
+	if err == nil && !s.hasRoom(machine.CostOfPut(r), copied) {
 		err = errs.NoSpace
 	}
 	if err != nil {
@@ -172,7 +173,7 @@ func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, ad
 			return
 		}
 	}
-	s.propose(c, requestPut, by.Subject, answerPut)
+	s.proposePayload(c, requestPut, c.Payload(), copied, by.Subject, answerPut)
 }
 
 // putAgain continues beginPut for a call that was kept with its payload.
@@ -331,7 +332,7 @@ func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload [
 			return
 		}
 	}
-	s.proposePayload(c, requestTxn, payload, by.Subject, answerTxnWrite)
+	s.proposePayload(c, requestTxn, payload, copied, by.Subject, answerTxnWrite)
 }
 
 // txnAgain continues beginWrites for a call that was kept with its payload.

@@ -113,6 +113,7 @@ type Service struct {
 	logins       authLog
 	barrierBytes atomic.Int64
 	heavy        atomic.Int64 // running writes that count towards maxHeavyWrites
+	copying      atomic.Int64 // bytes that count towards maxPendingCopies
 	// Large replies wait for their turns.
 	answers, leaders, lists replyTurns
 	snapshots               chan struct{} // has one element for each snapshot that is being sent
@@ -312,11 +313,13 @@ type proposed struct {
 	answer  func(s *Service, c *rpc.Call, r *machine.Result)
 	what    *replicated
 	message []byte // the client's message, within the proposed data
+	copied  int64  // see proposePayload
 	by      auth.Subject
 }
 
 // Done implements replica.Caller.
 func (p *proposed) Done(result any, err error) {
+	p.service.releaseCopies(p.copied)
 	p.service.noteProposal(p.call, p.what.kind, err)
 	if p.service.authChanged(err, p.by) {
 		p.service.workers.do(p.call, p.retry)
@@ -358,14 +361,14 @@ func (p *proposed) retry() {
 		fail(c, err)
 		return
 	}
-	s.proposePayload(c, p.what, p.message, by.Subject, p.answer)
+	s.proposePayload(c, p.what, p.message, p.copied, by.Subject, p.answer)
 	s.Kick()
 }
 
 // propose proposes the payload of a call on behalf of a user. The callback answer is called with
 // the result, possibly before propose returns.
 func (s *Service) propose(c *rpc.Call, what *replicated, by auth.Subject, answer func(*Service, *rpc.Call, *machine.Result)) {
-	s.proposePayload(c, what, c.Payload(), by, answer)
+	s.proposePayload(c, what, c.Payload(), 0, by, answer)
 }
 
 // proposeFor does the same as propose, for the caller's user in the published state.
@@ -378,7 +381,9 @@ func (s *Service) proposeFor(c *rpc.Call, what *replicated, answer func(*Service
 	s.propose(c, what, by.Subject, answer)
 }
 
-func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, by auth.Subject, answer func(*Service, *rpc.Call, *machine.Result)) {
+// proposePayload does the same as propose for an encoded request. copied is the number of bytes that the request
+// copies from stored values.
+func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, copied int64, by auth.Subject, answer func(*Service, *rpc.Call, *machine.Result)) {
 	if s.c.Admitted != nil {
 		s.c.Admitted()
 	}
@@ -388,7 +393,12 @@ func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, 
 		fail(c, errs.RequestTooLarge)
 		return
 	}
-	if err := s.c.Replica.Propose(id, data, &proposed{s, c.Keep(), answer, what, message, by}); err != nil {
+	if !s.admitCopies(copied) {
+		fail(c, errs.TooManyRequests)
+		return
+	}
+	if err := s.c.Replica.Propose(id, data, &proposed{s, c.Keep(), answer, what, message, copied, by}); err != nil {
+		s.releaseCopies(copied)
 		s.noteProposal(c, what.kind, err)
 		fail(c, err)
 	}
