@@ -158,6 +158,7 @@ func (s *Store) engineOptions() *pebble.Options {
 	// the cores that serve requests, at every flush.
 	for i := range o.Levels {
 		o.Levels[i].Compression = func() *sstable.CompressionProfile { return sstable.SnappyCompression }
+		o.Levels[i].BlockSize = 32 << 10 // entries are read in scans, which cost more with the default of 4 KiB
 	}
 	return o
 }
