@@ -101,7 +101,7 @@ func (w *Writer) resume() error {
 	} else {
 		w.wantBase.Store(true)
 	}
-	w.next, w.log = next, checksums{}
+	w.next, w.log, w.since = next, checksums{}, a.since
 	w.last.Store(next - 1)
 	w.o.Logger.Info("continuing the archive", zap.String("dir", w.o.Dir), zap.Uint64("next-index", next), zap.Int("bases", len(a.bases)))
 	return nil
@@ -136,6 +136,7 @@ type inspected struct {
 	tail   []record
 	header        // for a file that begins with tail
 	gap    uint64 // the first entry after the newest gap
+	since  int    // about the bytes of the entries after the newest base
 	// damaged means that more bytes follow tail, in its file or a later one, than a write of several records has. So tail
 	// was not in the last write.
 	damaged bool
@@ -160,12 +161,16 @@ func (w *Writer) inspect() (*inspected, error) {
 	}
 	a := &inspected{last: lastFile(bases, segments), bases: bases}
 	for _, s := range slices.Backward(segments) {
-		if n := len(bases); a.tail != nil && n > 0 && s.first <= bases[n-1].index {
+		old := len(bases) > 0 && s.first <= bases[len(bases)-1].index
+		if old && a.tail != nil {
 			break // a gap before the newest base does not count, and there may be thousands of files
 		}
 		r, err := openSegment(w.o.FS, w.o.FS.PathJoin(w.o.Dir, s.name))
 		if err != nil {
 			return nil, err
+		}
+		if !old {
+			a.since += int(r.left)
 		}
 		if r.AfterGap {
 			a.gap = max(a.gap, s.first)

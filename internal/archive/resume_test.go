@@ -71,6 +71,7 @@ func TestResume_ReadsNewFilesOnly(t *testing.T) {
 	for i := range 100 {
 		if i == 90 {
 			h.base(fs)
+			w.since = 0
 		}
 		w.Take(h.put(nil))
 		require.NoError(t, w.Write())
@@ -83,8 +84,10 @@ func TestResume_ReadsNewFilesOnly(t *testing.T) {
 		}
 		return nil
 	})
-	require.NoError(t, NewWriter(o, h.log, 1).Write())
+	resumed := NewWriter(o, h.log, 1)
+	require.NoError(t, resumed.Write())
 	require.InDelta(t, 11, opened, 1)
+	require.Equal(t, w.since, resumed.since, "the bytes that make the next base due")
 }
 
 // The beginning of the newest file is damaged. A start keeps the file, and continues behind the last intact record.
