@@ -40,14 +40,16 @@ func flipMiddle(t *testing.T, fs *disk.FS, path string) {
 }
 
 // overlapping makes a store whose next start compacts: more overlapping tables of level 0 than the engine leaves.
-func overlapping(t *testing.T) *disk.FS {
+func overlapping(t *testing.T) *disk.FS { return overlappingWith(t, 200) }
+
+func overlappingWith(t *testing.T, valueBytes int) *disk.FS {
 	fs := disk.New()
 	s := open(t, fs)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for round := range 8 {
 		b := s.NewBatch()
 		for i := range 100 {
-			value := make([]byte, 200)
+			value := make([]byte, valueBytes)
 			for j := range value {
 				value[j] = byte(rng.Uint32())
 			}
@@ -81,7 +83,7 @@ func TestOpen_DamagedTableEndsItAndIsNamed(t *testing.T) {
 }
 
 func TestRead_DamagedTableIsNamed(t *testing.T) {
-	fs := overlapping(t)
+	fs := overlappingWith(t, 2000) // Open does not read the block in the middle
 	all := tables(t, fs, testDir)
 	flipMiddle(t, fs, all[len(all)-1])
 	var told atomic.Int64
