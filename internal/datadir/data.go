@@ -104,6 +104,7 @@ func Open(o Options) (*Data, error) {
 	}
 	o.Store.FS, o.WAL.FS, o.WAL.Dir = dir.fs, dir.fs, o.Log
 	d := &Data{options: &o, directory: dir}
+	o.Store.Shared = d.shared
 	d.copies, d.stopCopies = context.WithCancelCause(context.Background())
 	d.snapshots.mu.copies = map[uint64]string{}
 	if err := d.open(&o); err != nil {

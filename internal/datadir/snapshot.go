@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -22,7 +23,7 @@ type snapshots struct {
 		copies   map[uint64]string // directories of copies, by the index of their last entry
 		received []*received       // complete, and not in force
 	}
-	receiving sync.Mutex
+	receiving atomic.Bool
 	deleting  sync.WaitGroup // the goroutines of inBackground
 }
 
@@ -42,6 +43,12 @@ func (d *Data) copyDir() string {
 	defer s.mu.Unlock()
 	s.mu.made++
 	return d.directory.file(fmt.Sprintf("%s%d", copyPrefix, s.mu.made))
+}
+
+// shared implements store.Options.Shared.
+func (d *Data) shared() bool {
+	names, _ := d.directory.fs.List(d.directory.home) // after an error, the rewrite reports its own
+	return d.snapshots.receiving.Load() || slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, copyPrefix) })
 }
 
 // Checkpoint makes a durable copy of the store for another member, and returns its last entry.
@@ -221,10 +228,10 @@ func (d *Data) fill(dir string, write func(*store.Store) error) error {
 
 func (d *Data) receiveBy(index, term uint64, r io.Reader, make func(dir string) error) error {
 	s := &d.snapshots
-	if !s.receiving.TryLock() {
+	if !s.receiving.CompareAndSwap(false, true) {
 		return errors.New("datadir: another snapshot is being received")
 	}
-	defer s.receiving.Unlock()
+	defer s.receiving.Store(false)
 	in := &received{index: index, term: term}
 	state := fmt.Sprintf("%s%d-%d-", storePrefix, term, index)
 	current, err := d.directory.store()

@@ -153,3 +153,22 @@ func TestReceive_ClosesTheStoreAfterAFailedSync(t *testing.T) {
 	require.NoError(t, err, "an open store holds its lock")
 	require.NoError(t, errors.Join(held.Close(), d.Log.Close(), d.Close()))
 }
+
+func TestShared_WhileACopyExistsOrASnapshotArrives(t *testing.T) {
+	from, to := openMember(t, disk.New(), 1), openMember(t, disk.New(), 2)
+	require.False(t, from.options.Store.Shared())
+	archive := archiveOf(t, from)
+	require.True(t, from.options.Store.Shared())
+	from.Discard(9, func(err error) { require.NoError(t, err) })
+	require.False(t, from.options.Store.Shared())
+
+	var meanwhile bool
+	to.options.RoomToReceive = func(int64) error { meanwhile = to.options.Store.Shared(); return nil }
+	require.NoError(t, to.Receive(9, 3, bytes.NewReader(archive)))
+	require.True(t, meanwhile)
+	require.False(t, to.options.Store.Shared())
+	for _, d := range []*Data{from, to} {
+		require.NoError(t, d.Log.Close())
+		require.NoError(t, d.Close())
+	}
+}

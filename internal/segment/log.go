@@ -30,6 +30,9 @@ type Options struct {
 	Unused func()
 	// LittleSpace, if set, reports whether the disk is nearly full. Rewrite then replaces segments with little garbage, too.
 	LittleSpace func() bool
+	// Shared, if set, reports whether a copy has links to the segments, or another writer needs the free space. On a nearly
+	// full disk, Rewrite then writes no records.
+	Shared func() bool
 }
 
 // Log is the records of a store. Its methods may be called from any goroutine. Records are appended in the order of their revisions.

@@ -94,8 +94,17 @@ func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error
 		return false, err
 	}
 	urgent := l.o.LittleSpace != nil && l.o.LittleSpace()
-	return l.rewrite(needed, rest, func(parts []part) (window, bool) { return sparsest(parts, l.o.Files, l.full(parts), l.Room(), urgent) })
+	return l.rewrite(needed, rest, func(parts []part) (window, bool) {
+		room := l.Room()
+		if urgent && l.pinned() {
+			room = 0
+		}
+		return sparsest(parts, l.o.Files, l.full(parts), room, urgent)
+	})
 }
+
+// pinned reports whether replaced segments may keep their space for long. Each rewrite would then take space, and free none.
+func (l *Log) pinned() bool { return l.waste.inUse.Load() > 0 || l.o.Shared != nil && l.o.Shared() }
 
 // sealSparse seals the newest segment if most of it is garbage, and the disk is so full that this garbage matters. On a
 // small disk, that segment may never be filled.
@@ -287,6 +296,7 @@ func (l *Log) install(old []part, p *part) {
 	parts = slices.DeleteFunc(parts, func(q part) bool {
 		if p != nil && q.from >= p.from && q.from < p.to || slices.ContainsFunc(old, func(o part) bool { return o.file == q.file }) {
 			q.gone.Store(true)
+			q.waste.inUse.Add(1)
 			return true
 		}
 		return false

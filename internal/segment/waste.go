@@ -3,6 +3,7 @@ package segment
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -12,13 +13,15 @@ import (
 type waste struct {
 	sync.Mutex
 	paths  []string
-	unused func() // see Options.Unused
+	unused func()       // see Options.Unused
+	inUse  atomic.Int64 // replaced segments that a reader still needs
 }
 
 func (w *waste) add(path string) {
 	w.Lock()
 	w.paths = append(w.paths, path)
 	w.Unlock()
+	w.inUse.Add(-1)
 	if w.unused != nil {
 		w.unused()
 	}

@@ -85,6 +85,20 @@ func TestTidy_FreesScatteredGarbageIfSpaceIsShort(t *testing.T) {
 	s, err := Open(Options{FS: disk.New(), Dir: testDir, SegmentBytes: 1_000_000, LittleSpace: little.Load})
 	require.NoError(t, err)
 	defer s.Close()
+	scatterGarbage(t, s)
+	s.Reclaim()
+	require.NoError(t, s.tidy())
+	require.Greater(t, s.records.Bytes(), int64(10_000_000), "with much space, the garbage waits")
+
+	little.Store(true)
+	s.Reclaim()
+	require.Eventually(t, func() bool { return s.records.Bytes() < 6_500_000 }, time.Minute, time.Millisecond)
+	require.Len(t, scan(t, s.Records(Revision{}, Revision{})), 60)
+}
+
+// scatterGarbage writes 10 MB of records, and deletes two of each five.
+func scatterGarbage(t *testing.T, s *Store) {
+	t.Helper()
 	s.Counted()
 	noisy(t, s, 100)
 	b := s.NewBatch()
@@ -94,14 +108,36 @@ func TestTidy_FreesScatteredGarbageIfSpaceIsShort(t *testing.T) {
 		}
 	}
 	require.NoError(t, b.Commit())
-	s.Reclaim()
-	require.NoError(t, s.tidy())
-	require.Greater(t, s.records.Bytes(), int64(10_000_000), "with much space, the garbage waits")
+}
 
-	little.Store(true)
-	s.Reclaim()
-	require.Eventually(t, func() bool { return s.records.Bytes() < 6_500_000 }, time.Minute, time.Millisecond)
-	require.Len(t, scan(t, s.Records(Revision{}, Revision{})), 60)
+// A copy or a reader keeps the replaced segments. So on a nearly full disk, the rewrites wait for its end.
+func TestTidy_WaitsForPinnedSegmentsIfSpaceIsShort(t *testing.T) {
+	for _, by := range []string{"a copy", "a reader"} {
+		t.Run(by, func(t *testing.T) {
+			var little, shared atomic.Bool
+			fs := disk.New()
+			s, err := Open(Options{FS: fs, Dir: testDir, SegmentBytes: 1_000_000, LittleSpace: little.Load, Shared: shared.Load})
+			require.NoError(t, err)
+			defer s.Close()
+			scatterGarbage(t, s)
+			unpin := func() error { shared.Store(false); return fs.RemoveAll("copy") }
+			if by == "a copy" {
+				shared.Store(true)
+				require.NoError(t, s.Checkpoint("copy"))
+			} else {
+				unpin = s.Records(Revision{}, Revision{}).Close
+			}
+			before := fs.Used()
+			little.Store(true)
+			require.NoError(t, s.tidy())
+			grown := fs.Used() - before
+			require.NoError(t, unpin())
+			require.Less(t, int(grown), 1_500_000, "one segment at most")
+
+			s.Reclaim()
+			require.Eventually(t, func() bool { return s.records.Bytes() < 6_500_000 }, time.Minute, time.Millisecond)
+		})
+	}
 }
 
 // A restore loads the index from a store that it has just written.

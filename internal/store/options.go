@@ -38,6 +38,9 @@ type Options struct {
 
 	// LittleSpace, if set, reports whether the disk is nearly full. Segments with little garbage are then rewritten, too.
 	LittleSpace func() bool
+	// Shared, if set, reports whether a checkpoint of the store exists, or another store is being written beside it. On a nearly full
+	// disk, rewrites wait meanwhile.
+	Shared func() bool
 
 	// SampleTimeout, if set, is called when a commit, a flush or MayStall begins to wait for the engine's metrics. The wait ends when the
 	// returned channel receives. MayStall then returns true until the metrics arrive. Without SampleTimeout the wait has no limit.
