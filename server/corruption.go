@@ -125,9 +125,9 @@ func (t *compactionTries) take(revision int64) bool {
 }
 
 // checkHash compares the hashes of all members at a revision, 0 for the newest, and raises the
-// alarm CORRUPT for those that differ. It reports whether all could be compared.
+// alarm CORRUPT for those that differ. It reports whether all could be compared, and all alarms were raised.
 func (m *Member) checkHash(ctx context.Context, revision int64) bool {
-	own, others, err := m.compareHashes(ctx, revision)
+	own, others, err := m.currentHashes(ctx, revision)
 	if errors.Is(err, errs.Stopped) || ctx.Err() != nil {
 		return false
 	}
@@ -145,9 +145,25 @@ func (m *Member) checkHash(ctx context.Context, revision int64) bool {
 	for _, id := range ids {
 		if err := m.raiseCorrupt(ctx, id); err != nil {
 			m.logger.Error("failed to raise the alarm CORRUPT", zap.String("member-id", hex(id)), zap.Error(err))
+			return false // this member's own alarm, if any, must precede the others
 		}
 	}
 	return !slices.ContainsFunc(others, func(o otherHash) bool { return !o.known })
+}
+
+// currentHashes calls compareHashes. If hashes differ, and members or alarms have changed meanwhile, it repeats
+// the call: the member that differs may have been repaired or removed.
+func (m *Member) currentHashes(ctx context.Context, revision int64) (mvcc.Hash, []otherHash, error) {
+	for {
+		before := m.state.View().Members
+		own, others, err := m.compareHashes(ctx, revision)
+		if err != nil || !slices.ContainsFunc(others, func(o otherHash) bool { return o.known && o.hash != own.Hash }) {
+			return own, others, err
+		}
+		if now, err := m.service.CurrentMembers(ctx); err != nil || now == before {
+			return own, others, err
+		}
+	}
 }
 
 // otherHash is the hash of another member.

@@ -3,10 +3,13 @@ package server
 import (
 	"context"
 	"net"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/store"
@@ -155,6 +158,58 @@ func TestCorruptionCheck_DoesNotTrustTheLeaderInATie(t *testing.T) {
 	tamper(t, lead, revision)
 	require.False(t, lead.checkHash(t.Context(), 0))
 	require.ElementsMatch(t, []uint64{lead.state.Data.Identity.MemberID, other.state.Data.Identity.MemberID}, corruptMembers(lead))
+}
+
+// losing returns the environments of n members that lose the messages which the callback selects.
+func losing(n int, lost func(*raftpb.Message) bool) []environment {
+	env := defaultEnvironment()
+	env.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
+		return func(all []*raftpb.Message) { send(slices.DeleteFunc(slices.Clone(all), lost)) }
+	}
+	return environments(n, env)
+}
+
+// A corrupt member loses its leadership during a check with a tie, and the proposal of its own alarm is lost. If only
+// the other member had the alarm, that one would be repaired with the corrupt state.
+func TestCorruptionCheck_AccusesNoOtherAfterItsOwnAlarmIsLost(t *testing.T) {
+	t.Parallel() // the test mostly waits
+	var lose atomic.Bool
+	members := startAllWith(t, clusterOf(t, 2), losing(2, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgProp && lose.Swap(false) }))
+	deposed := members[1-leaderOf(t, members)]
+	tamper(t, deposed, putKeys(t, deposed, "a"))
+	lose.Store(true)
+	if !deposed.checkHash(t.Context(), 0) { // it succeeds if the member has been elected meanwhile
+		require.Subset(t, []uint64{deposed.state.Data.Identity.MemberID}, corruptMembers(deposed))
+		require.Eventually(t, func() bool { return deposed.checkHash(t.Context(), 0) }, time.Minute, time.Millisecond)
+	}
+	require.Len(t, corruptMembers(deposed), 2)
+}
+
+// The corrupt member is removed after the check has got its hash. An alarm would stop the writes of a healthy cluster.
+func TestCorruptionCheck_IsRepeatedIfTheMembersChange(t *testing.T) {
+	t.Parallel()
+	configs := steadyClusterOf(t, 3)
+	for _, c := range configs {
+		c.StrictReconfigCheck = false // the check would delay the test
+	}
+	var hold, held atomic.Bool
+	members := startAllWith(t, configs, losing(3, func(m *raftpb.Message) bool {
+		lost := m.GetType() == raftpb.MsgReadIndex && hold.Load()
+		held.CompareAndSwap(false, lost)
+		return lost
+	}))
+	i := leaderOf(t, members)
+	lead, checker, corrupt := members[i], members[(i+1)%3], members[(i+2)%3]
+	tamper(t, corrupt, putKeys(t, checker, "a"))
+	hold.Store(true)
+	compared := make(chan bool, 1)
+	go func() { compared <- checker.checkHash(t.Context(), 0) }()
+	require.Eventually(t, func() bool { return held.Load() || len(compared) > 0 }, time.Minute, time.Millisecond)
+	_, err := call[etcdserverpb.MemberRemoveResponse](t, dial(t, lead), "Cluster/MemberRemove", &etcdserverpb.MemberRemoveRequest{ID: corrupt.state.Data.Identity.MemberID})
+	require.NoError(t, err)
+	hold.Store(false)
+	require.True(t, <-compared)
+	require.Empty(t, corruptMembers(checker))
 }
 
 func TestCorruptionCheck_ComparesAnEmptyStoreButNotItsCompaction(t *testing.T) {

@@ -54,6 +54,10 @@ func (m *Member) decideVersion(ctx context.Context) {
 	case known && !decided.Less(lowest):
 		return
 	}
+	// The answers of the members may have taken seconds. Another leader, or an operator, may have decided meanwhile.
+	if now, err := m.service.CurrentMembers(ctx); err != nil || now.Version != members.Version || now.Downgrade != members.Downgrade {
+		return
+	}
 	if err := m.service.SetClusterVersion(ctx, lowest); err != nil {
 		m.logger.Warn("failed to update cluster version", zap.Stringer("version", lowest), zap.Error(err))
 		return

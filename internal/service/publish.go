@@ -11,6 +11,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/version"
 	"etcd.alt/internal/auth"
+	"etcd.alt/internal/member"
 )
 
 // Announce publishes this member's name and client URLs through the log, unless the cluster already
@@ -62,6 +63,15 @@ const announcePause = 20 * time.Millisecond
 // SetClusterVersion sets the version of the cluster.
 func (s *Service) SetClusterVersion(ctx context.Context, v version.Number) error {
 	return s.proposeAndWait(ctx, &etcdserverpb.InternalRaftRequest{ClusterVersionSet: &etcdserverpb.ClusterVersionSetRequest{Ver: v.String()}})
+}
+
+// CurrentMembers returns the members, alarms and versions after a read barrier. The view stays the same as long as
+// they do not change.
+func (s *Service) CurrentMembers(ctx context.Context) (*member.View, error) {
+	if err := s.awaitBarrier(ctx); err != nil {
+		return nil, err
+	}
+	return s.c.Machine.View().Members, nil
 }
 
 // Leads reports whether this member is the leader.
