@@ -256,6 +256,10 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 	case !known:
 		return 0, Unknown, 0
 	case t.weight > 0 || now >= t.deadline:
+		if t.at <= now { // the caller waits for the revocation, so it passes those of other leases
+			t.at = 0
+			heap.Fix(&k.queue, t.place)
+		}
 		return 0, Ended, 0
 	}
 	// Its place in the queue stays; Look corrects it.

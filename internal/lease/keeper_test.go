@@ -440,3 +440,17 @@ func TestRenewal_KeepsItsLeaseUntilTheLeadershipIsConfirmed(t *testing.T) {
 	require.Equal(t, LeadershipUnconfirmed, came)
 	require.Empty(t, k.Look(8*time.Second, func(int64) int { return 0 }).Revoke)
 }
+
+// The renewal of an ended lease waits for its revocation, and the later renewals of its stream wait, too.
+func TestRenew_MakesAnEndedLeaseTheNextToBeRevoked(t *testing.T) {
+	k := promoted(Pace{Revokes: 1}, Lease{1, 2, 0}, Lease{2, 3, 0}, Lease{3, 4, 0})
+	renewAndLook := func() []int64 {
+		_, outcome, _ := k.Renew(3, time.Minute)
+		require.Equal(t, Ended, outcome)
+		return k.Look(time.Minute, noKeys).Revoke
+	}
+	require.Equal(t, []int64{3}, renewAndLook())
+	require.Empty(t, renewAndLook(), "it is being revoked")
+	k.Retry(3, time.Minute)
+	require.Equal(t, []int64{1}, renewAndLook(), "the pause before a retry stays")
+}
