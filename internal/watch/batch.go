@@ -12,7 +12,8 @@ type batch struct {
 	matches  []match // the watchers' lists of events, linked by next
 	watchers []*watcher
 	streams  []*Stream // the streams of the watchers; CatchUp does not use it
-	arena    []byte    // the encoded events
+	arena    []byte    // the newest chunk of the encoded events
+	bytes    int       // the size of all encoded events
 	out      []byte    // the encoded responses; only CatchUp uses it
 	// incomplete means that some wanted events lack their previous record.
 	incomplete bool
@@ -29,11 +30,15 @@ type event struct {
 // match is an element of a watcher's list of events.
 type match struct{ event, next int32 }
 
-// keepArena is the largest arena that is kept for the next batch.
-const keepArena = 1 << 20
+const (
+	// keepArena is the largest arena that is kept for the next batch.
+	keepArena = 1 << 20
+	// maxArena is the largest arena, unless one event needs more.
+	maxArena = 8 << 20
+)
 
 func (b *batch) reset(number uint64) {
-	b.number, b.incomplete = number, false
+	b.number, b.bytes, b.incomplete = number, 0, false
 	clear(b.events)
 	clear(b.watchers)
 	clear(b.streams)
@@ -45,20 +50,27 @@ func (b *batch) reset(number uint64) {
 
 // event adds a change as the last event.
 func (b *batch) event(c *mvcc.Change) {
+	b.events = append(b.events, event{change: c, plain: b.encode(c, nil)})
+}
+
+// encode returns an event in the arena. A full arena is followed by a new one. It is not copied, because the earlier events
+// keep it in memory.
+func (b *batch) encode(c *mvcc.Change, prev []byte) []byte {
+	if most := len(c.Record) + len(prev) + maxEventOverhead; most > cap(b.arena)-len(b.arena) {
+		b.arena = make([]byte, 0, max(most, min(b.bytes+b.bytes/4+most, maxArena)))
+	}
 	start := len(b.arena)
-	b.arena = appendEvent(b.arena, c, nil)
-	b.events = append(b.events, event{change: c, plain: b.arena[start:len(b.arena):len(b.arena)]})
+	b.arena = appendEvent(b.arena, c, prev)
+	b.bytes += len(b.arena) - start
+	return b.arena[start:len(b.arena):len(b.arena)]
 }
 
 // complete adds the previous record to event i.
 func (b *batch) complete(i int, c *mvcc.Change, prev []byte) {
 	e := &b.events[i]
-	if e.full = e.plain; prev == nil {
-		return
+	if e.full = e.plain; prev != nil {
+		e.full = b.encode(c, prev)
 	}
-	start := len(b.arena)
-	b.arena = appendEvent(b.arena, c, prev)
-	e.full = b.arena[start:len(b.arena):len(b.arena)]
 }
 
 // add adds the last event to the list of w. It reports whether that is the watcher's first
@@ -106,6 +118,13 @@ func (b *batch) size(w *watcher) (n int) {
 // the number of messages and events.
 func (b *batch) appendResponse(to []byte, w *watcher, h Header, revision int64, size, fragment int) (out []byte, messages, events int) {
 	split := w.fragment && size+maxResponseOverhead >= fragment
+	most := size + maxResponseOverhead
+	if split { // two neighbouring fragments have about fragment bytes or more
+		most += (2*size/max(fragment, maxResponseOverhead) + 1) * maxResponseOverhead
+	}
+	if most > keepArena && most > cap(to)-len(to) { // append would copy it many times
+		to = append(make([]byte, 0, len(to)+most), to...)
+	}
 	start := len(to)
 	to = begin(to, h, revision, w.id)
 	mark := len(to) // the place of the field "fragment", if the response is split

@@ -326,7 +326,7 @@ func (s *Stream) tell(f *finding, next int64) {
 // withinReach cancels a watcher of the batch if it does not allow fragments and its events exceed Hub.largest
 // bytes. It returns the other watchers of the batch.
 func (s *Stream) withinReach(b *batch) []*watcher {
-	if len(b.arena) <= s.h.largest {
+	if b.bytes <= s.h.largest {
 		return b.watchers
 	}
 	kept := b.watchers[:0]

@@ -30,6 +30,7 @@ const (
 	fieldModRevision    protowire.Number = 3
 	typeDelete                           = 1
 	prefixBytes                          = 5
+	maxEventOverhead                     = 4*11 + 2
 	maxResponseOverhead                  = prefixBytes + 2 + 4*11 + 11 + 2
 )
 

@@ -294,7 +294,7 @@ func (h *Hub) completeLocked() bool {
 			h.mu.Unlock()
 			defer h.mu.Lock()
 		}
-		if b.incomplete = len(b.arena) > completeBytes; b.incomplete {
+		if b.incomplete = b.bytes > completeBytes; b.incomplete {
 			break
 		}
 		prev, err := view.Previous(e.change)

@@ -2,11 +2,14 @@ package watch
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/internal/mvcc"
 )
 
 // A deletion is small, but its previous record may be large. Both limit a response.
@@ -37,7 +40,7 @@ func TestPreviousRecords_CountForTheSizeOfResponses(t *testing.T) {
 	r.put("small", "2")
 	r.commit()
 	r.hub.Step()
-	require.Less(t, len(r.hub.batch.arena), completeBytes+2*size)
+	require.Less(t, r.hub.batch.bytes, completeBytes+2*size)
 	require.Len(t, plain.read().Events, keys, "a watcher without previous records stays live")
 	r.settle()
 	for i := range keys {
@@ -106,4 +109,24 @@ func TestProgress_PeriodicReachesAllWatchersOfAFullStream(t *testing.T) {
 	}
 	require.Len(t, told, watchers)
 	require.Equal(t, fmt.Sprint(watchers-1, "@1"), told[watchers-1])
+}
+
+// One revision deletes many large values. The events and the response each take their size in memory once.
+func TestBatch_LargeRevisionIsNotCopiedAsItGrows(t *testing.T) {
+	const events, size = 3000, 10 << 10
+	for _, fragment := range []bool{false, true} {
+		b, w := &batch{number: 1}, &watcher{prev: true, fragment: fragment}
+		c, prev := &mvcc.Change{Record: []byte("\x0a\x01k"), Tombstone: true}, make([]byte, size)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for i := range events {
+			b.event(c)
+			b.add(w, 1)
+			b.complete(i, c, prev)
+		}
+		out, _, _ := b.appendResponse(nil, w, Header{}, 1, b.size(w), 2*size)
+		runtime.ReadMemStats(&after)
+		require.Greater(t, len(out), events*size)
+		require.Less(t, float64(after.TotalAlloc-before.TotalAlloc)/(events*size), 2.5, "fragments: %v", fragment)
+	}
 }
