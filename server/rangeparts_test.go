@@ -65,3 +65,28 @@ func TestRangeStream_SortsByATargetLikeRange(t *testing.T) {
 		}
 	}
 }
+
+// Slow readers of large ranges have all heavy pins.
+func TestRangeStream_SmallOneNeedsNoHeavyPin(t *testing.T) {
+	t.Parallel()
+	m := start(t, testConfig(t))
+	defer m.Close()
+	conn := dial(t, m)
+	require.NoError(t, put(t, conn, "small", 10))
+	require.NoError(t, put(t, conn, "large", 300<<10))
+	for full := false; !full; {
+		l, err := m.state.View().Keys.List(&etcdserverpb.RangeRequest{Key: []byte("large")}, 1<<20)
+		require.NoError(t, err)
+		defer l.Close()
+		full = l.Pin(true) != nil
+	}
+	read := func(key string) error {
+		s, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, "/etcdserverpb.KV/RangeStream")
+		require.NoError(t, err)
+		require.NoError(t, s.SendMsg(&etcdserverpb.RangeRequest{Key: []byte(key)}))
+		require.NoError(t, s.CloseSend())
+		return s.RecvMsg(&etcdserverpb.RangeStreamResponse{})
+	}
+	require.NoError(t, read("small"))
+	require.ErrorContains(t, read("large"), "too many requests")
+}

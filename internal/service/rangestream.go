@@ -80,7 +80,7 @@ func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.
 	}
 	defer l.Close()
 	if !r.CountOnly {
-		if err := l.Pin(true); err != nil {
+		if err := l.Pin(l.Size > wholeReply); err != nil {
 			return err
 		}
 	}
