@@ -78,7 +78,7 @@ func (s *Service) admitLater(c *rpc.Call, e replyEstimate, check func() error, a
 // It walks the index, and may read the disk for comparisons. Its result depends on
 // the data, so it first checks the permissions in the same view.
 func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
-	return s.inView(func(v *machine.View) error {
+	return s.inViewFor(c, func(v *machine.View) error {
 		if err := s.mayTxn(v, c, r); err != nil {
 			return err
 		}
@@ -128,6 +128,21 @@ func (s *Service) admitCopies(bytes int64) bool {
 	}
 	s.releaseCopies(bytes)
 	return false
+}
+
+// lostCopies is the size of the copies of a write with an unknown outcome. The write may still wait in the log, so it
+// counts until a read barrier has succeeded.
+type lostCopies struct {
+	service *Service
+	bytes   int64
+}
+
+// Done implements replica.Caller. If err is not nil, it requests another barrier.
+func (l lostCopies) Done(_ any, err error) {
+	if err == nil || l.service.c.Replica.Read(l) != nil {
+		l.service.releaseCopies(l.bytes)
+	}
+	l.service.Kick()
 }
 
 func (s *Service) releaseCopies(bytes int64) {

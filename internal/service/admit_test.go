@@ -44,7 +44,7 @@ func TestAdmit_PendingWritesDelayNoSerializableRead(t *testing.T) {
 	}
 }
 
-// Small requests with ignore_value may write much. They count until they are answered, also if their clients have left.
+// Small requests with ignore_value may write much. They count as long as they may be applied, also if their clients have left.
 func TestAdmit_LimitsPendingCopies(t *testing.T) {
 	key, value := []byte("k"), make([]byte, 1<<20-1<<10)
 	put := &pb.PutRequest{Key: key, IgnoreValue: true}
@@ -77,8 +77,12 @@ func TestAdmit_LimitsPendingCopies(t *testing.T) {
 			require.ErrorContains(t, write(ctx), errs.TooManyRequests.Error())
 			require.NoError(t, store(), "a write that copies nothing")
 
+			f.alone.Store(true)
 			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.Gauges().ProposalsPending == 0 }, time.Minute, time.Millisecond)
-			require.Eventually(t, func() bool { return write(ctx) == nil }, time.Minute, time.Millisecond)
+			require.ErrorContains(t, write(ctx), errs.TooManyRequests.Error(), "the writes have timed out, but may be in the leader's log")
+			f.alone.Store(false)
+			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.copying.Load() == 0 }, time.Minute, time.Millisecond)
+			require.NoError(t, write(ctx))
 			require.Zero(t, f.service.copying.Load())
 		})
 	}

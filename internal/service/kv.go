@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"math"
 
@@ -118,6 +119,15 @@ func keepRange(r *etcdserverpb.RangeRequest) *etcdserverpb.RangeRequest {
 		MinModRevision: r.MinModRevision, MaxModRevision: r.MaxModRevision,
 		MinCreateRevision: r.MinCreateRevision, MaxCreateRevision: r.MaxCreateRevision,
 	}
+}
+
+// inViewFor is inView for a call that has waited for a worker. If the call has ended, it returns an error without reading.
+// Otherwise clients that time out and retry could keep all workers busy with calls that have ended.
+func (s *Service) inViewFor(c *rpc.Call, read func(*machine.View) error) error {
+	if c.Finished() {
+		return status.FromContextError(context.DeadlineExceeded).Err() // a call that has ended otherwise gets no answer
+	}
+	return s.inView(read)
 }
 
 // inView calls read with the published state. If a compaction or a snapshot makes that state
@@ -368,7 +378,7 @@ func (s *Service) mayTxn(v *machine.View, c *rpc.Call, r *etcdserverpb.TxnReques
 // s.answers, and may send a large answer in pieces.
 func (s *Service) answerTxn(c *rpc.Call, r *etcdserverpb.TxnRequest, turn bool) {
 	ranges, size, waits := 0, 0, false
-	err := s.inView(func(view *machine.View) error {
+	err := s.inViewFor(c, func(view *machine.View) error {
 		if err := s.mayTxn(view, c, r); err != nil {
 			return err
 		}

@@ -45,7 +45,7 @@ func tooLarge(size int) error {
 func (s *Service) answerRange(c *rpc.Call, r *etcdserverpb.RangeRequest) {
 	began, waits := c.Now(), false
 	records, size := 0, 0
-	err := s.inView(func(view *machine.View) error {
+	err := s.inViewFor(c, func(view *machine.View) error {
 		if err := s.mayRange(view, c, r); err != nil {
 			return err
 		}

@@ -319,7 +319,11 @@ type proposed struct {
 
 // Done implements replica.Caller.
 func (p *proposed) Done(result any, err error) {
-	p.service.releaseCopies(p.copied)
+	if p.copied > 0 && isLost(err) {
+		lostCopies{p.service, p.copied}.Done(nil, err)
+	} else {
+		p.service.releaseCopies(p.copied)
+	}
 	p.service.noteProposal(p.call, p.what.kind, err)
 	if p.service.authChanged(err, p.by) {
 		p.service.workers.do(p.call, p.retry)

@@ -1,0 +1,59 @@
+package service
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	pb "etcd.alt/api/etcdserverpb"
+)
+
+// If workers served calls that have ended, clients that time out and retry could keep them busy with nothing else.
+func TestWorkers_SkipCallsThatHaveEnded(t *testing.T) {
+	key := []byte("k")
+	count := &pb.RangeRequest{Key: key, Serializable: true, CountOnly: true}
+	for method, request := range map[string]any{
+		"Range":       &pb.RangeRequest{Key: key, Serializable: true},
+		"Txn":         &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: count}}}},
+		"DeleteRange": &pb.DeleteRangeRequest{Key: key, PrevKv: true},
+	} {
+		t.Run(method, func(t *testing.T) {
+			var proposed atomic.Int64
+			f := newForgetfulWith(t, func(c *Config) { c.Admitted = func() { proposed.Add(1) } })
+			require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", &pb.PutRequest{Key: key, Value: make([]byte, 2*wholeReply)}, &pb.PutResponse{}))
+			served := func() []RequestCounts {
+				return slices.DeleteFunc(f.service.Counts().Requests, func(c RequestCounts) bool { return !c.Well })
+			}
+			before := served()
+			w := &f.service.workers
+			w.stop() // the test is the only worker
+			w.mu.Lock()
+			w.mu.closed = false
+			w.mu.Unlock()
+
+			var client sync.WaitGroup
+			ctx, leave := context.WithCancel(t.Context())
+			client.Go(func() { _ = f.conn.Invoke(ctx, "/etcdserverpb.KV/"+method, request, &emptypb.Empty{}) })
+			var queued []job
+			require.Eventually(t, func() bool {
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				queued, w.mu.jobs = w.mu.jobs, nil
+				return len(queued) > 0
+			}, time.Minute, time.Millisecond)
+			leave()
+			client.Wait()
+			require.Eventually(t, queued[0].call.Finished, time.Minute, time.Millisecond)
+
+			queued[0].run()
+			require.EqualValues(t, 1, proposed.Load(), "only the put")
+			require.Equal(t, before, served())
+		})
+	}
+}
