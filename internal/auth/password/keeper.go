@@ -66,9 +66,10 @@ type Keeper struct {
 		sync.Mutex
 		queue    queue
 		running  int
-		suspects int  // running hashes for refused addresses (see group.refused)
-		used     bool // admit saw a running hash since lendProcessors last checked
-		raised   bool // lendProcessors runs
+		suspects int           // running hashes for refused addresses (see group.refused)
+		used     bool          // admit saw a running hash since lendProcessors last checked
+		raised   bool          // lendProcessors runs
+		round    time.Duration // the usual time of one of the 2^cost rounds of a hash
 	}
 	requests activity
 	stop     chan struct{} // closed by Close
@@ -114,6 +115,20 @@ func (k *Keeper) Hash(ctx context.Context, user, address, password string) (hash
 // user. A nil, damaged or too costly hash never matches, but takes as long as a hash with the
 // configured cost. Other errors are ErrBusy, ErrClosed and that of ctx.
 func (k *Keeper) Compare(ctx context.Context, user, address string, lookup func() (hash []byte, err error), password string) (bool, error) {
+	same, err := k.compareInTurn(ctx, user, address, lookup, password)
+	if !errors.Is(err, errLate) {
+		return same, err
+	}
+	select { // the caller sees an ordinary timeout
+	case <-ctx.Done():
+		return false, ctx.Err()
+	case <-k.stop:
+		return false, ErrClosed
+	}
+}
+
+// compareInTurn is Compare, except that it may return errLate.
+func (k *Keeper) compareInTurn(ctx context.Context, user, address string, lookup func() ([]byte, error), password string) (bool, error) {
 	w, err := k.acquire(ctx, user, address)
 	if err != nil {
 		return false, err
@@ -130,10 +145,16 @@ func (k *Keeper) Compare(ctx context.Context, user, address string, lookup func(
 	if !k.affordable(hash, storedCost) {
 		fits, hash = false, k.dummy
 	}
+	cost, _, _, _ := parse(hash)
+	if k.late(ctx, cost) {
+		return false, errLate
+	}
+	began := time.Now()
 	same, err := k.compare(hash, []byte(password), k.pause(ctx))
 	same = same && fits && err == nil
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.noteHash(cost, time.Since(began), err == nil)
 	w.address.refused = !same
 	return same, err
 }
