@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -111,6 +112,18 @@ func (s *Set) Flush() {
 	for _, c := range *s.ready.Load() {
 		c.flush()
 	}
+}
+
+// AppendTimeout appends the header grpc-timeout to a header block. The timeout is rounded up to seconds, so that the
+// server's cache of header blocks stays useful. It is left out if it has more than the eight digits that gRPC allows.
+func AppendTimeout(block []byte, timeout time.Duration) []byte {
+	const name = "\x10\x0cgrpc-timeout" // a literal field that is never indexed
+	seconds := int64(max(timeout, 0)/time.Second) + 1
+	if seconds > 99_999_999 {
+		return block
+	}
+	value := strconv.FormatInt(seconds, 10) + "S"
+	return append(append(append(block, name...), byte(len(value))), value...)
 }
 
 // HeaderBlock returns the encoded headers of requests for a method.

@@ -187,3 +187,25 @@ func TestKeepAlive_RetriesTheLeasesOfAStreamTogether(t *testing.T) {
 	}
 	require.Greater(t, most.Load(), int64(1))
 }
+
+// A member skips a range that has timed out while it waited. For that it needs the deadline of the proxy's client.
+func TestRelay_ForwardsTheDeadlineOfARange(t *testing.T) {
+	var left atomic.Int64
+	r := to(t, fakeMember(t, func(s grpc.ServerStream) error {
+		var request etcdserverpb.RangeRequest
+		if path, _ := grpc.MethodFromServerStream(s); path != rangePath || s.RecvMsg(&request) != nil {
+			return hangs(s)
+		}
+		// Only the connections of ask send a user agent.
+		if string(request.Key) == "k" && len(metadata.ValueFromIncomingContext(s.Context(), "user-agent")) == 0 {
+			deadline, _ := s.Context().Deadline()
+			left.Store(int64(time.Until(deadline)))
+		}
+		return s.SendMsg(&etcdserverpb.RangeResponse{})
+	}))
+	for left.Load() == 0 {
+		require.NoError(t, r.conn.Invoke(r.ctx, rangePath, &etcdserverpb.RangeRequest{Key: []byte("k")}, &etcdserverpb.RangeResponse{}))
+	}
+	deadline, _ := r.ctx.Deadline()
+	require.InDelta(t, time.Until(deadline).Seconds(), time.Duration(left.Load()).Seconds(), 20)
+}

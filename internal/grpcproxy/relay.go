@@ -6,7 +6,9 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -14,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/internal/caller"
 	"etcd.alt/internal/rpc"
 )
 
@@ -80,6 +83,10 @@ func (one *passing) send(request []byte) bool {
 	block := from.block
 	if one.led = len(p.endpoints()) > 1 && one.request != nil && one.keep == nil && one.refused < 2*len(p.endpoints()); one.led {
 		block = from.led
+	}
+	// An overloaded member skips ranges that have timed out. Writes get no deadline, because the cache needs their answers.
+	if deadline, ok := one.call.Deadline(); ok && one.call.Path() == rangePath {
+		block = caller.AppendTimeout(slices.Clip(block), time.Until(deadline))
 	}
 	if p.held.Add(one.held) <= maxHeld && p.express.Send(block, request, one) {
 		return true
