@@ -143,7 +143,11 @@ func (m *Member) checkHash(ctx context.Context, revision int64) bool {
 		ids = slices.Insert(ids, 0, self) // so that no member is repaired with this member's state
 	}
 	for _, id := range ids {
-		if err := m.raiseCorrupt(ctx, id); err != nil {
+		err := m.raiseCorrupt(ctx, id)
+		for err != nil && !errors.Is(err, errs.Stopped) && pause(ctx) { // in a tie, one alarm alone may accuse the healthy member
+			err = m.raiseCorrupt(ctx, id)
+		}
+		if err != nil {
 			m.logger.Error("failed to raise the alarm CORRUPT", zap.String("member-id", hex(id)), zap.Error(err))
 			return false // this member's own alarm, if any, must precede the others
 		}

@@ -169,19 +169,16 @@ func losing(n int, lost func(*raftpb.Message) bool) []environment {
 	return environments(n, env)
 }
 
-// A corrupt member loses its leadership during a check with a tie, and the proposal of its own alarm is lost. If only
-// the other member had the alarm, that one would be repaired with the corrupt state.
-func TestCorruptionCheck_AccusesNoOtherAfterItsOwnAlarmIsLost(t *testing.T) {
+// A member loses its leadership during a check with a tie, and the proposal of an alarm is lost. If only the healthy
+// member had the alarm, it would be repaired with the corrupt state.
+func TestCorruptionCheck_RepeatsALostAlarm(t *testing.T) {
 	t.Parallel() // the test mostly waits
 	var lose atomic.Bool
 	members := startAllWith(t, clusterOf(t, 2), losing(2, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgProp && lose.Swap(false) }))
 	deposed := members[1-leaderOf(t, members)]
 	tamper(t, deposed, putKeys(t, deposed, "a"))
 	lose.Store(true)
-	if !deposed.checkHash(t.Context(), 0) { // it succeeds if the member has been elected meanwhile
-		require.Subset(t, []uint64{deposed.state.Data.Identity.MemberID}, corruptMembers(deposed))
-		require.Eventually(t, func() bool { return deposed.checkHash(t.Context(), 0) }, time.Minute, time.Millisecond)
-	}
+	require.Eventually(t, func() bool { return deposed.checkHash(t.Context(), 0) || !lose.Load() }, time.Minute, time.Millisecond)
 	require.Len(t, corruptMembers(deposed), 2)
 }
 

@@ -39,16 +39,15 @@ func (m *Member) repair(ctx context.Context, o state.Options) error {
 		return errors.Join(err, m.state.Data.Log.Close())
 	case !raised:
 		return nil
+	case m.config.ForceNewCluster || len(m.state.View().Members.Members) == 1:
+		m.logger.Warn("the alarm CORRUPT is raised for the only member: if its state is right, run `etcdctl alarm disarm`", zap.String("member-id", id))
+		return nil
 	case !m.config.RepairCorruption:
 		m.logger.Warn("the alarm CORRUPT is raised for this member: start it with --repair-corruption to replace its state by that of another member", zap.String("member-id", id))
 		return nil
 	}
 	m.logger.Warn("--repair-corruption: replacing the state of this member", zap.String("member-id", id))
-	err = archive.NoteRepair(datadir.Private(m.fs), m.config.directory())
-	if err == nil {
-		err = m.fetchState(ctx)
-	}
-	if err != nil {
+	if err := m.fetchState(ctx); err != nil {
 		return fmt.Errorf("--repair-corruption: %w", errors.Join(err, m.state.Data.Log.Close()))
 	}
 	err = errors.Join(m.state.Data.Log.Close(), m.state.Close())
@@ -100,6 +99,9 @@ func (m *Member) fetchState(ctx context.Context) error {
 				at, err := m.receiveState(ctx, client, url)
 				if err == nil {
 					m.logger.Info("received the state of another member", zap.String("peer-id", hex(one.ID)), zap.Uint64("index", at.GetIndex()))
+					if err := archive.NoteRepair(datadir.Private(m.fs), m.config.directory()); err != nil {
+						return err
+					}
 					return d.Replace(at.GetIndex(), at.GetTerm())
 				}
 				why = append(why, fmt.Errorf("%s: %w", url, err))

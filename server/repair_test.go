@@ -115,3 +115,19 @@ func TestRepairCorruption_RefusesOthers(t *testing.T) {
 	require.NotZero(t, at.GetIndex())
 	require.NoError(t, content.Close())
 }
+
+// After a tie, the operator starts the right member as a new cluster. --repair-corruption is among its usual flags.
+func TestRepairCorruption_YieldsToForceNewCluster(t *testing.T) {
+	t.Parallel()
+	configs := steadyClusterOf(t, 2)
+	members := startAll(t, configs)
+	require.NoError(t, members[0].raiseCorrupt(t.Context(), members[0].state.Data.Identity.MemberID))
+	require.NoError(t, members[0].Close())
+	c := *configs[0]
+	c.RepairCorruption = true
+	for _, c.ForceNewCluster = range []bool{true, false} {
+		m := start(t, &c)
+		require.NoError(t, m.Close())
+		require.False(t, m.repaired)
+	}
+}

@@ -9,16 +9,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// repairFile holds the ID of the last repair of the member's state. There is one in the data directory and one in the
+// RepairFile holds the ID of the last repair of the member's state. There is one in the data directory and one in the
 // archive. If the two IDs differ, the snapshots in the archive may be corrupt.
-const repairFile = "repair"
+const RepairFile = "repair"
 
 // NoteRepair records in a data directory that its corrupt state is about to be replaced. It must be called before the
 // replacement. The record is durable, because the archive may stay unreachable over many restarts.
 func NoteRepair(fs vfs.FS, dataDir string) error { return noteRepair(fs, dataDir, rand.Text()) }
 
 func noteRepair(fs vfs.FS, dir, id string) error {
-	if err := writeFile(fs, fs.PathJoin(dir, repairFile), []byte(id)); err != nil {
+	if err := writeFile(fs, fs.PathJoin(dir, RepairFile), []byte(id)); err != nil {
 		return err
 	}
 	return syncDir(fs, dir)
@@ -26,7 +26,7 @@ func noteRepair(fs vfs.FS, dir, id string) error {
 
 // LastRepair returns the ID of the last repair recorded in a directory, or "".
 func LastRepair(fs vfs.FS, dir string) (string, error) {
-	b, err := readFile(fs, fs.PathJoin(dir, repairFile))
+	b, err := readFile(fs, fs.PathJoin(dir, RepairFile))
 	return string(b), err
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"etcd.alt/internal/archive"
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/peerurl"
@@ -99,7 +100,7 @@ func (r *restore) check(ctx context.Context) error {
 		names, err := os.ReadDir(dir)
 		// Scripts move only the directory "member" away. These files stay then, and have no data.
 		names = slices.DeleteFunc(names, func(e fs.DirEntry) bool {
-			return dir == r.dataDir && e.Type().IsRegular() && (e.Name() == datadir.LockFile || e.Name() == space.ReserveFile)
+			return dir == r.dataDir && e.Type().IsRegular() && slices.Contains([]string{datadir.LockFile, space.ReserveFile, archive.RepairFile}, e.Name())
 		})
 		if len(names) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return &failure{exitError, fmt.Errorf("--%s %q is not empty or could not be read", flag, dir)}

@@ -47,7 +47,7 @@ func TestRestore_RefusesAMomentWithoutAnArchive(t *testing.T) {
 
 func TestRestore_AcceptsWhatStaysBesideAMovedMember(t *testing.T) {
 	file, dir := snapshot(t), t.TempDir()
-	for _, name := range []string{"lock", "reserve", "other"} {
+	for _, name := range []string{"lock", "reserve", "repair", "other"} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
 	}
 	_, errs := run(t, exitError, "snapshot", "restore", file, "--data-dir", dir)
