@@ -32,7 +32,8 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 	var why []error
 	var listed listedID
 	err := m.askOthers(ctx, named, self, func(client *peer.Client, s said) (patience time.Duration, err error) {
-		own, _ := urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs) // m.joining reports the error below
+		own, err := urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs)
+		s.err = cmp.Or(s.err, err) // a list is used only if it has passed the checks below
 		if err := m.checkNotStarted(s.members, func(p peer.Member) bool { return own >= 0 && p.ID == s.members[own].ID }); err != nil {
 			return 0, err
 		}
