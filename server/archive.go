@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -47,7 +48,7 @@ func (m *Member) archiveBase() (archive.Snapshot, error) {
 	if slices.Contains(m.state.View().Members.Alarms, self) {
 		return nil, errors.New("the alarm CORRUPT is raised for this member")
 	}
-	return m.state.Backup()
+	return m.state.Backup(context.Background())
 }
 
 // retained returns the index of the last entry that the log may delete. The archive needs the

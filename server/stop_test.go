@@ -114,7 +114,7 @@ func TestStopCopies_FailsABackupButNotTheMember(t *testing.T) {
 	m := start(t, testConfig(t))
 	putKeys(t, m, "a")
 	m.state.Data.StopCopies()
-	_, err := m.state.Backup()
+	_, err := m.state.Backup(t.Context())
 	require.ErrorIs(t, err, errs.Stopped)
 	require.NoError(t, m.Close())
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -24,10 +25,14 @@ type Copy struct {
 	fatal error // the error from OnFatal; set before the failing read returns
 }
 
-// Copy makes a durable copy of the current store. If a file is damaged, the error names it.
-func (d *Data) Copy() (*Copy, error) {
+// Copy makes a durable copy of the current store. If a file is damaged, the error names it. If ctx ends, Copy
+// returns its cause before it verifies the next file.
+func (d *Data) Copy(ctx context.Context) (*Copy, error) {
+	verifying, cancel := context.WithCancelCause(d.copies)
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })()
 	c := &Copy{data: d, dir: d.copyDir()}
-	if err := d.options.AroundCheckpoint(c.make); err != nil {
+	if err := d.options.AroundCheckpoint(func() error { return c.make(verifying) }); err != nil {
 		return nil, errors.Join(err, c.remove())
 	}
 	return c, nil
@@ -46,7 +51,7 @@ func (c *Copy) closeStore() error { return errors.Join(c.Store.Close(), c.fatal)
 func (c *Copy) remove() error { return wrap(c.data.directory.fs.RemoveAll(c.dir)) }
 
 // make makes the copy, verifies it, and opens it. Damage in the copy is reported as damage to the store.
-func (c *Copy) make() error {
+func (c *Copy) make(ctx context.Context) error {
 	d := c.data
 	from := d.Store()
 	least, _, err := from.Applied()
@@ -56,7 +61,7 @@ func (c *Copy) make() error {
 	if err := from.Checkpoint(c.dir); err != nil {
 		return err
 	}
-	if err := store.Verify(d.copies, d.directory.fs, c.dir, d.options.Pace()); err != nil {
+	if err := store.Verify(ctx, d.directory.fs, c.dir, d.options.Pace()); err != nil {
 		return fmt.Errorf("datadir: the store in %s: %w", from.Dir(), err)
 	}
 	o := d.options.Store

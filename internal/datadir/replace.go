@@ -12,7 +12,7 @@ import (
 // Send makes a verified copy of the store, and returns its last entry and a reader in the format of Archive.
 // Closing the reader deletes the copy.
 func (d *Data) Send() (store.Applied, io.ReadCloser, error) {
-	c, err := d.Copy()
+	c, err := d.Copy(d.copies)
 	if err != nil {
 		return store.Applied{}, nil, err
 	}

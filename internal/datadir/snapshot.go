@@ -54,7 +54,7 @@ func (d *Data) shared() bool {
 // Checkpoint makes a durable copy of the store for another member, and returns its last entry.
 // Discard deletes the copy.
 func (d *Data) Checkpoint() (store.Applied, error) {
-	c, err := d.Copy()
+	c, err := d.Copy(d.copies)
 	if err != nil {
 		return store.Applied{}, err
 	}

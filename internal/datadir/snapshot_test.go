@@ -2,12 +2,14 @@ package datadir
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"path"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -171,4 +173,20 @@ func TestShared_WhileACopyExistsOrASnapshotArrives(t *testing.T) {
 		require.NoError(t, d.Log.Close())
 		require.NoError(t, d.Close())
 	}
+}
+
+func TestCopy_EndsWithItsContext(t *testing.T) {
+	d := openMember(t, disk.New(), 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.Eventually(t, func() bool { // a small store may be verified before Copy notices the end
+		c, err := d.Copy(ctx)
+		if err == nil {
+			err = c.Close()
+		}
+		return errors.Is(err, context.Canceled)
+	}, time.Minute, time.Millisecond)
+	require.False(t, d.shared(), "the copy is deleted")
+	require.NoError(t, d.Log.Close())
+	require.NoError(t, d.Close())
 }

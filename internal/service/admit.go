@@ -116,41 +116,6 @@ func (s *Service) admitHeavy(c *rpc.Call) bool {
 	return true
 }
 
-// maxPendingCopies limits the bytes that pending writes copy with ignore_value. Their requests are small, so the limits of
-// the log do not bound them, and the checks of quota and disk see only applied writes.
-const maxPendingCopies = 256 << 20
-
-// admitCopies reports whether a write that copies so many bytes may be proposed. If so, releaseCopies must follow.
-// A write above the limit is admitted if no other one is pending.
-func (s *Service) admitCopies(bytes int64) bool {
-	if bytes == 0 || s.copying.Add(bytes) <= max(maxPendingCopies, bytes) {
-		return true
-	}
-	s.releaseCopies(bytes)
-	return false
-}
-
-// lostCopies is the size of the copies of a write with an unknown outcome. The write may still wait in the log, so it
-// counts until a read barrier has succeeded.
-type lostCopies struct {
-	service *Service
-	bytes   int64
-}
-
-// Done implements replica.Caller. If err is not nil, it requests another barrier.
-func (l lostCopies) Done(_ any, err error) {
-	if err == nil || l.service.c.Replica.Read(l) != nil {
-		l.service.releaseCopies(l.bytes)
-	}
-	l.service.Kick()
-}
-
-func (s *Service) releaseCopies(bytes int64) {
-	if bytes > 0 {
-		s.copying.Add(-bytes)
-	}
-}
-
 // readsForAnswer reports whether any of ops reads records for its answer. Most writes read none,
 // and need no estimate from the index.
 func readsForAnswer(ops []*etcdserverpb.RequestOp) bool {

@@ -44,7 +44,7 @@ func TestAdmit_PendingWritesDelayNoSerializableRead(t *testing.T) {
 	}
 }
 
-// Small requests with ignore_value may write much. They count as long as they may be applied, also if their clients have left.
+// Small requests with ignore_value may write much. They count also if their clients have left.
 func TestAdmit_LimitsPendingCopies(t *testing.T) {
 	key, value := []byte("k"), make([]byte, 1<<20-1<<10)
 	put := &pb.PutRequest{Key: key, IgnoreValue: true}
@@ -79,11 +79,11 @@ func TestAdmit_LimitsPendingCopies(t *testing.T) {
 
 			f.alone.Store(true)
 			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.Gauges().ProposalsPending == 0 }, time.Minute, time.Millisecond)
-			require.ErrorContains(t, write(ctx), errs.TooManyRequests.Error(), "the writes have timed out, but may be in the leader's log")
+			require.ErrorContains(t, write(ctx), errs.TooManyRequests.Error(), "the writes have timed out, but may be committed")
 			f.alone.Store(false)
-			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.copying.Load() == 0 }, time.Minute, time.Millisecond)
+			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.copies.pending.Load() == 0 }, time.Minute, time.Millisecond)
 			require.NoError(t, write(ctx))
-			require.Zero(t, f.service.copying.Load())
+			require.Zero(t, f.service.copies.pending.Load())
 		})
 	}
 }

@@ -125,7 +125,7 @@ func keepRange(r *etcdserverpb.RangeRequest) *etcdserverpb.RangeRequest {
 // Otherwise clients that time out and retry could keep all workers busy with calls that have ended.
 func (s *Service) inViewFor(c *rpc.Call, read func(*machine.View) error) error {
 	if c.Finished() {
-		return status.FromContextError(context.DeadlineExceeded).Err() // a call that has ended otherwise gets no answer
+		return context.DeadlineExceeded // a call that has ended otherwise needs no answer
 	}
 	return s.inView(read)
 }
@@ -280,6 +280,10 @@ func (s *Service) txn(c *rpc.Call) {
 	}
 	c.KeepPayload()
 	s.workers.do(c, func() {
+		if c.Finished() {
+			fail(c, context.DeadlineExceeded)
+			return
+		}
 		s.beginTxn(c, c.Payload())
 		s.Kick()
 	})

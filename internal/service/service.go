@@ -113,7 +113,7 @@ type Service struct {
 	logins       authLog
 	barrierBytes atomic.Int64
 	heavy        atomic.Int64 // running writes that count towards maxHeavyWrites
-	copying      atomic.Int64 // bytes that count towards maxPendingCopies
+	copies       copies
 	// Large replies wait for their turns.
 	answers, leaders, lists replyTurns
 	snapshots               chan struct{} // has one element for each snapshot that is being sent
@@ -320,9 +320,9 @@ type proposed struct {
 // Done implements replica.Caller.
 func (p *proposed) Done(result any, err error) {
 	if p.copied > 0 && isLost(err) {
-		lostCopies{p.service, p.copied}.Done(nil, err)
+		p.service.copies.releaseLater(p.service.c.Replica, p.copied)
 	} else {
-		p.service.releaseCopies(p.copied)
+		p.service.copies.release(p.copied)
 	}
 	p.service.noteProposal(p.call, p.what.kind, err)
 	if p.service.authChanged(err, p.by) {
@@ -397,12 +397,12 @@ func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, 
 		fail(c, errs.RequestTooLarge)
 		return
 	}
-	if !s.admitCopies(copied) {
+	if !s.copies.admit(copied) {
 		fail(c, errs.TooManyRequests)
 		return
 	}
 	if err := s.c.Replica.Propose(id, data, &proposed{s, c.Keep(), answer, what, message, copied, by}); err != nil {
-		s.releaseCopies(copied)
+		s.copies.release(copied)
 		s.noteProposal(c, what.kind, err)
 		fail(c, err)
 	}

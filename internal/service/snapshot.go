@@ -49,7 +49,10 @@ func (s *Service) snapshot(ctx context.Context, stream *rpc.Stream) error {
 		return toStatus(errs.Stopped)
 	}
 	began := time.Now()
-	file, err := s.c.Machine.Backup()
+	file, err := s.c.Machine.Backup(ctx)
+	if err != nil && errors.Is(err, context.Cause(ctx)) {
+		return status.FromContextError(ctx.Err()).Err()
+	}
 	if err != nil {
 		s.c.Logger.Error("failed to make a database snapshot for a client", zap.Error(err))
 		return status.Error(codes.Internal, err.Error())

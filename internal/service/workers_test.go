@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,15 +19,18 @@ import (
 func TestWorkers_SkipCallsThatHaveEnded(t *testing.T) {
 	key := []byte("k")
 	count := &pb.RangeRequest{Key: key, Serializable: true, CountOnly: true}
-	for method, request := range map[string]any{
-		"Range":       &pb.RangeRequest{Key: key, Serializable: true},
-		"Txn":         &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: count}}}},
-		"DeleteRange": &pb.DeleteRangeRequest{Key: key, PrevKv: true},
+	large := &pb.PutRequest{Key: key, Value: make([]byte, 2*wholeReply)}
+	for name, request := range map[string]any{
+		"Range":                &pb.RangeRequest{Key: key, Serializable: true},
+		"Txn":                  &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: count}}}},
+		"Txn with a large put": &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: large}}}},
+		"DeleteRange":          &pb.DeleteRangeRequest{Key: key, PrevKv: true},
 	} {
-		t.Run(method, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
+			method, _, _ := strings.Cut(name, " ")
 			var proposed atomic.Int64
 			f := newForgetfulWith(t, func(c *Config) { c.Admitted = func() { proposed.Add(1) } })
-			require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", &pb.PutRequest{Key: key, Value: make([]byte, 2*wholeReply)}, &pb.PutResponse{}))
+			require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", large, &pb.PutResponse{}))
 			served := func() []RequestCounts {
 				return slices.DeleteFunc(f.service.Counts().Requests, func(c RequestCounts) bool { return !c.Well })
 			}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"errors"
 	"io"
 
@@ -17,11 +18,11 @@ type Backup struct {
 }
 
 // Backup makes a verified copy of the store and prepares the file. If a file of the store is
-// damaged, the error names it.
-func (s *State) Backup() (*Backup, error) {
-	c, err := s.Data.Copy()
+// damaged, the error names it. If ctx ends during the verification, Backup returns its cause.
+func (s *State) Backup(ctx context.Context) (*Backup, error) {
+	c, err := s.Data.Copy(ctx)
 	for errors.Is(err, store.ErrReplaced) { // a snapshot of the leader has replaced the store
-		c, err = s.Data.Copy()
+		c, err = s.Data.Copy(ctx)
 	}
 	if err != nil {
 		return nil, err

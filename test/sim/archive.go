@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -152,7 +153,7 @@ func (h *host) archiveBase() (archive.Snapshot, error) {
 		return nil, err
 	}
 	h.tables++
-	return h.state.Backup()
+	return h.state.Backup(context.Background())
 }
 
 // takeApplied passes entries to the archive.
