@@ -59,6 +59,7 @@ func (m *Member) routineLook() {
 	t := time.NewTicker(lookInterval)
 	defer t.Stop()
 	var rewritten, overQuota uint64
+	wasLow := false
 	for looks := 0; ; looks++ {
 		select {
 		case <-t.C:
@@ -75,6 +76,11 @@ func (m *Member) routineLook() {
 				m.rewrite(&rewritten)
 				s.Reclaim()
 			}
+			low := m.space.Low()
+			if wasLow && !low {
+				m.state.Data.Store().Reclaim()
+			}
+			wasLow = low
 		case <-m.replica.Done():
 			return
 		case <-m.stopTicks:

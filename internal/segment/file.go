@@ -27,6 +27,7 @@ type file struct {
 // close closes the file, and queues it for deletion if it was replaced.
 func (f *file) close() error {
 	if f.gone.Load() {
+		f.waste.inUse.Add(-1)
 		f.waste.add(f.path)
 	}
 	return f.reads.Close()

@@ -21,7 +21,6 @@ func (w *waste) add(path string) {
 	w.Lock()
 	w.paths = append(w.paths, path)
 	w.Unlock()
-	w.inUse.Add(-1)
 	if w.unused != nil {
 		w.unused()
 	}

@@ -147,9 +147,9 @@ func (s *Store) drop(records []segment.Dropped) {
 
 // Reclaim makes the store free the space of deleted records, in the background. A compaction of the key history
 // deletes records in many batches. Call Reclaim after the last batch, so that each segment is replaced once. Call it
-// also while Options.LittleSpace reports true.
+// also while Options.LittleSpace reports true, and once afterwards, because rewrites may have been held back.
 func (s *Store) Reclaim() {
-	if s.tidying.due.Swap(false) || s.littleSpace() {
+	if little := s.littleSpace(); s.tidying.due.Swap(little) || little {
 		s.tidying.wake()
 	}
 }
