@@ -16,6 +16,6 @@ func TestOpen_LeftoversDoNotCountAsReleased(t *testing.T) {
 	require.NoError(t, f.Close())
 	l := New(Options{FS: fs, Dir: "log"})
 	require.NoError(t, l.Open(func(int64) (Revision, bool, error) { return Revision{}, false, nil }))
-	defer l.Close()
+	defer l.Close(false)
 	require.Zero(t, l.waste.inUse.Load())
 }
