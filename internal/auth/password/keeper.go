@@ -129,6 +129,7 @@ func (k *Keeper) Compare(ctx context.Context, user, address string, lookup func(
 
 // compareInTurn is Compare, except that it may return errLate.
 func (k *Keeper) compareInTurn(ctx context.Context, user, address string, lookup func() ([]byte, error), password string) (bool, error) {
+	came := time.Now()
 	w, err := k.acquire(ctx, user, address)
 	if err != nil {
 		return false, err
@@ -146,7 +147,7 @@ func (k *Keeper) compareInTurn(ctx context.Context, user, address string, lookup
 		fits, hash = false, k.dummy
 	}
 	cost, _, _, _ := parse(hash)
-	if k.late(ctx, cost) {
+	if k.late(ctx, cost, time.Since(came)) {
 		return false, errLate
 	}
 	began := time.Now()

@@ -12,12 +12,13 @@ import (
 // errLate means that a login has given up its turn.
 var errLate = errors.New("password: too little time is left for the hash")
 
-// late reports whether other calls wait, and ctx leaves less than twice the usual time of a hash with this cost.
-func (k *Keeper) late(ctx context.Context, cost int) bool {
+// late reports whether other calls wait, and ctx leaves less than the usual time of a hash with this cost, plus a margin.
+// The margin is the time that the call has waited, up to that of another hash.
+func (k *Keeper) late(ctx context.Context, cost int, waited time.Duration) bool {
 	deadline, ok := ctx.Deadline()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return ok && k.mu.queue.len() > 0 && time.Until(deadline)>>cost < 2*k.mu.round
+	return ok && k.mu.queue.len() > 0 && time.Until(deadline)>>cost < k.mu.round+min(waited>>cost, k.mu.round)
 }
 
 // noteHash updates the usual time of a round. A hash that was cut off can only raise it. One hash can at most double

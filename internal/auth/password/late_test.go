@@ -36,3 +36,16 @@ func TestKeeper_KeepsItsRateUnderOverload(t *testing.T) {
 		require.NoError(t, <-s.login(ctx, "u", "a", "right"), "without a queue, a login with little time is tried")
 	})
 }
+
+func TestKeeper_LoginAfterAShortWaitNeedsLittleMargin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlow(t, Options{Parallel: 1}, time.Second)
+		s.login(background, "flood", "a", "right")
+		time.Sleep(900 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(background, 1500*time.Millisecond)
+		defer cancel()
+		answer := s.login(ctx, "u", "b", "right")
+		s.login(background, "flood", "c", "right")
+		require.NoError(t, <-answer)
+	})
+}
