@@ -39,8 +39,8 @@ func (m *Member) repair(ctx context.Context, o state.Options) error {
 		return errors.Join(err, m.state.Data.Log.Close())
 	case !raised:
 		return nil
-	case m.config.ForceNewCluster || len(m.state.View().Members.Members) == 1:
-		m.logger.Warn("the alarm CORRUPT is raised for the only member: if its state is right, run `etcdctl alarm disarm`", zap.String("member-id", id))
+	case m.config.ForceNewCluster:
+		m.logger.Warn("--force-new-cluster keeps the state of this member, although it has the alarm CORRUPT: if that state is right, run `etcdctl alarm disarm`", zap.String("member-id", id))
 		return nil
 	case !m.config.RepairCorruption:
 		m.logger.Warn("the alarm CORRUPT is raised for this member: start it with --repair-corruption to replace its state by that of another member", zap.String("member-id", id))

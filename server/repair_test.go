@@ -124,10 +124,8 @@ func TestRepairCorruption_YieldsToForceNewCluster(t *testing.T) {
 	require.NoError(t, members[0].raiseCorrupt(t.Context(), members[0].state.Data.Identity.MemberID))
 	require.NoError(t, members[0].Close())
 	c := *configs[0]
-	c.RepairCorruption = true
-	for _, c.ForceNewCluster = range []bool{true, false} {
-		m := start(t, &c)
-		require.NoError(t, m.Close())
-		require.False(t, m.repaired)
-	}
+	c.RepairCorruption, c.ForceNewCluster = true, true
+	m := start(t, &c)
+	require.NoError(t, m.Close())
+	require.False(t, m.repaired)
 }
