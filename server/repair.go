@@ -29,7 +29,7 @@ const (
 )
 
 // repair replaces the state of this member with that of another one, if the alarm CORRUPT is raised for this member and
-// --repair-corruption is set. It is called after the state was opened with o, and before raft starts.
+// --repair-corruption is set without --force-new-cluster. It is called after the state was opened with o, and before raft starts.
 // datadir.Data.Replace describes which data stays.
 func (m *Member) repair(ctx context.Context, o state.Options) error {
 	id := hex(m.state.Data.Identity.MemberID)

@@ -103,7 +103,7 @@ func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error
 	})
 }
 
-// pinned reports whether replaced segments may keep their space for long. Each rewrite would then take space, and free none.
+// pinned reports whether a reader keeps replaced segments, or Options.Shared holds. A rewrite could then use up the free space.
 func (l *Log) pinned() bool { return l.waste.inUse.Load() > 0 || l.o.Shared != nil && l.o.Shared() }
 
 // sealSparse seals the newest segment if most of it is garbage, and the disk is so full that this garbage matters. On a
