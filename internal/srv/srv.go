@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Resolver looks up SRV records. *net.Resolver implements it.
@@ -28,14 +29,45 @@ type Resolver interface {
 
 // Peers returns the peer URLs of a new cluster: those with TLS, then those without. It fails
 // if there is no record of either kind.
+//
+// With the records of only one kind, a member could start another cluster than its peers. So after a timeout or
+// SERVFAIL, Peers repeats the lookup. A lookup that fails each time counts as empty, because DNS servers
+// without a route to other servers answer all unknown names in this way.
 func Peers(ctx context.Context, r Resolver, domain, name string) ([]url.URL, error) {
-	secure, err := lookup(ctx, r, "https", "etcd-server-ssl", domain, name)
-	plain, plainErr := lookup(ctx, r, "http", "etcd-server", domain, name)
+	secure, err := lookup(ctx, retrying{r}, "https", "etcd-server-ssl", domain, name)
+	plain, plainErr := lookup(ctx, retrying{r}, "http", "etcd-server", domain, name)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
 	all := append(secure, plain...)
 	if len(all) == 0 {
 		return nil, errors.Join(err, plainErr)
 	}
 	return all, nil
+}
+
+// Bounds of a lookup that is repeated.
+const (
+	lookupTries = 3
+	lookupPause = 500 * time.Millisecond
+)
+
+// retrying is a Resolver that repeats a lookup after a temporary error.
+type retrying struct{ Resolver }
+
+// LookupSRV implements Resolver.
+func (r retrying) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
+	for try := 1; ; try++ {
+		cname, records, err := r.Resolver.LookupSRV(ctx, service, proto, name)
+		if failure, ok := errors.AsType[*net.DNSError](err); !ok || !failure.Temporary() || try == lookupTries {
+			return cname, records, err
+		}
+		select {
+		case <-time.After(lookupPause):
+		case <-ctx.Done():
+			return cname, records, err
+		}
+	}
 }
 
 // Clients returns the client URLs of a cluster in the order of their priority. If insecure is

@@ -1,6 +1,7 @@
 package srv
 
 import (
+	"context"
 	"net"
 	"net/url"
 	"testing"
@@ -68,4 +69,36 @@ func TestPeers(t *testing.T) {
 	_, err = Peers(t.Context(), r, "none.test", "")
 	require.ErrorContains(t, err, "_etcd-server-ssl._tcp.none.test")
 	require.ErrorContains(t, err, "_etcd-server._tcp.none.test")
+}
+
+// flaky is a resolver that times out for one service, a number of times.
+type flaky struct {
+	Resolver
+	service  string
+	timeouts int
+}
+
+func (f *flaky) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
+	if service == f.service && f.timeouts > 0 {
+		f.timeouts--
+		return "", nil, &net.DNSError{IsTimeout: true}
+	}
+	return f.Resolver.LookupSRV(ctx, service, proto, name)
+}
+
+// With the records of only one kind, a member would start another cluster than its peers.
+func TestPeers_RepeatsAFailedLookup(t *testing.T) {
+	r := srvtest.Resolver(t, records)
+	for _, service := range []string{"etcd-server-ssl", "etcd-server"} {
+		got, err := Peers(t.Context(), &flaky{r, service, 1}, "both.test", "")
+		require.NoError(t, err)
+		require.Equal(t, []string{"https://a.both.test:4", "http://b.both.test:5"}, texts(got))
+	}
+}
+
+func TestPeers_WorksIfUnknownNamesAlwaysTimeOut(t *testing.T) {
+	r := &flaky{srvtest.Resolver(t, records), "etcd-server-ssl-x", 100}
+	got, err := Peers(t.Context(), r, "both.test", "x")
+	require.NoError(t, err)
+	require.Equal(t, []string{"http://x.both.test:6"}, texts(got))
 }
