@@ -66,6 +66,9 @@ func (f *File) Close() error { return f.file.Close() }
 
 // Verify compares the file with the SHA-256 at its end. If the file has none, the error wraps ErrNoHash.
 func (f *File) Verify() error {
+	if f.size%pageUnit != 0 {
+		return fmt.Errorf("%s is damaged: it was cut or extended, because %d bytes are not whole pages and a SHA-256", f.Path, f.size)
+	}
 	if !f.sum {
 		return fmt.Errorf("%s: %w", f.Path, ErrNoHash)
 	}

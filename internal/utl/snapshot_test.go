@@ -22,6 +22,12 @@ func TestSnapshotChecks_CompareTheSHA256(t *testing.T) {
 		require.Equal(t, whole, out)
 		require.Contains(t, errs, file+" is damaged")
 
+		for _, size := range []int{len(content) + 1, len(content) - 1} {
+			require.NoError(t, os.Truncate(file, int64(size)))
+			_, errs = run(t, exitError, command...)
+			require.Contains(t, errs, file+" is damaged")
+		}
+
 		require.NoError(t, os.Truncate(file, int64(len(content)-sha256.Size))) // like a copy from a data directory
 		out, _ = run(t, 0, command...)
 		require.Equal(t, whole, out)
