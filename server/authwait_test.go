@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	pb "etcd.alt/api/etcdserverpb"
 )
@@ -68,6 +69,29 @@ func TestWaitingCall_OutlivesItsTokenWhenOtherUsersChange(t *testing.T) {
 	c.later.Add(int64(time.Hour))
 	release()
 	require.NoError(t, read())
+}
+
+// Calls without a deadline have equal headers, so the later ones pass the access check by the cache of their connection.
+func TestWaitingCall_WithCachedHeadersOutlivesItsToken(t *testing.T) {
+	c, alice, root := aliceAndRoot(t, "jwt")
+	c.later.Add(int64(time.Minute))
+	renewed := alice.login("alice", "pw")
+	release := occupyWorkers(c, root)
+	var calls []grpc.ClientStream
+	for range 5 {
+		call := alice.open(t.Context(), "/etcdserverpb.KV/Range")
+		require.NoError(t, call.SendMsg(&pb.RangeRequest{Key: []byte("l"), RangeEnd: []byte("m")}))
+		require.NoError(t, call.CloseSend())
+		calls = append(calls, call)
+	}
+	_, err := renewed.get("little") // replaces the last token of the connection
+	require.NoError(t, err)
+	root.addRole("another")
+	c.later.Add(int64(time.Hour))
+	release()
+	for _, call := range calls {
+		require.NoError(t, call.RecvMsg(&pb.RangeResponse{}))
+	}
 }
 
 // The answer of one branch is too large. If a revoked user got that error, it would show the result of the comparison.

@@ -77,6 +77,7 @@ func (g *Guard) authorizeUnary(required methods.Access, inline func(*rpc.Call)) 
 		}
 		if required == methods.PerKey && c.UserData() == nil { // the call is not audited
 			if known := cachedAuthOf(c, v.Auth); known != nil && known.token.Good(g.clock.read(g.c.Now, c)) {
+				c.SetUserData(known) // the token may expire while the call waits
 				inline(c)
 				return
 			}

@@ -218,9 +218,6 @@ func (g *Guard) validateToken(v *auth.View, c Credential, caughtUp bool) (*cache
 			}
 			return nil, errs.InvalidAuthToken
 		}
-		if !t.Good(now) {
-			return nil, errs.InvalidAuthToken
-		}
 	}
 	if t.Revision > v.Revision && !caughtUp {
 		return nil, errBehind

@@ -1,6 +1,9 @@
 package access
 
 import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/pem"
 	"os"
 	"path/filepath"
 	"testing"
@@ -101,4 +104,50 @@ func (a *appliedLogins) Applied(logins []token.Login) {
 	for _, l := range logins {
 		a.users = append(a.users, l.User)
 	}
+}
+
+// rotating is a token provider that calls rotate after each Read.
+type rotating struct {
+	token.Provider
+	rotate func(*token.Token)
+}
+
+func (p rotating) Read(text string) (*token.Token, error) {
+	t, err := p.Provider.Read(text)
+	if err == nil {
+		p.rotate(t)
+	}
+	return t, err
+}
+
+// A key is added while a token of an older key is being checked. The token is accepted.
+func TestJWT_IsAcceptedDuringARotation(t *testing.T) {
+	r := newRig(t)
+	path := filepath.Join(t.TempDir(), "keys")
+	var bundle []byte
+	addKey := func() ed25519.PrivateKey {
+		public, private, err := ed25519.GenerateKey(nil)
+		require.NoError(t, err)
+		der, err := x509.MarshalPKIXPublicKey(public)
+		require.NoError(t, err)
+		bundle = append(bundle, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})...)
+		require.NoError(t, os.WriteFile(path, bundle, 0o600))
+		return private
+	}
+	text, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{"username": "alice", "exp": time.Now().Add(time.Hour).Unix()}).SignedString(addKey())
+	require.NoError(t, err)
+	config, err := token.Parse("jwt,sign-method=EdDSA,check-revision=false,pub-key=" + path)
+	require.NoError(t, err)
+	provider, err := token.New(token.Options{Config: config})
+	require.NoError(t, err)
+	defer provider.Close()
+	r.users.Tokens = rotating{provider, func(read *token.Token) {
+		addKey()
+		require.Eventually(t, func() bool { return !read.Good(time.Now()) }, time.Minute, 10*time.Millisecond, "the keys are loaded")
+	}}
+	r.begin()
+	r.enable()
+	by, err := r.g.subjectOf(r.state.View(), Credential{token: text}, true)
+	require.NoError(t, err)
+	require.Equal(t, "alice", by.User)
 }
