@@ -163,12 +163,13 @@ func (m *Member) start(ctx context.Context) error {
 	if err := m.checkInitialHash(ctx); err != nil {
 		return err
 	}
-	if err := m.service.Announce(ctx, c.Name, urlStrings(c.AdvertiseClientURLs)); err != nil {
+	if err := m.announce(ctx); err != nil {
 		return fmt.Errorf("make this member known: %w", err)
 	}
 	if m.replica.CanReadLocally() {
 		m.decideVersion(ctx) // there is no other voter
 	}
+	m.background.Go(m.routineAnnounce)
 	m.background.Go(m.routineVersion)
 	m.background.Go(m.routineCorruption)
 	if err := m.serve(); err != nil {
