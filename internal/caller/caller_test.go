@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -136,6 +137,8 @@ func theirs(t *testing.T) (address string, stop func()) {
 		case method == "/test.S/Never":
 			<-stream.Context().Done()
 			return stream.Context().Err()
+		case method == "/test.S/Authority":
+			request = []byte(md.Get(":authority")[0])
 		case len(md.Get("token")) > 0:
 			request = []byte(md.Get("token")[0])
 		}
@@ -159,7 +162,7 @@ func open(t *testing.T, addresses ...string) *Set {
 
 func openOver(t *testing.T, config func() *tls.Config, addresses ...string) *Set {
 	t.Helper()
-	s := New(config, zap.NewNop())
+	s := New(config, Keepalive{}, zap.NewNop())
 	t.Cleanup(s.Close)
 	var all []Target
 	for _, a := range addresses {
@@ -177,7 +180,7 @@ func send(s *Set, block, message []byte, a Answerer) bool {
 }
 
 func block(method string, md map[string][]string) []byte {
-	return HeaderBlock(false, "test", "/test.S/"+method, md)
+	return HeaderBlock(false, "/test.S/"+method, md)
 }
 
 func TestSet_Calls(t *testing.T) {
@@ -244,7 +247,7 @@ func TestSet_CallsOverTLS(t *testing.T) {
 		require.True(t, c.wait(t).message == message)
 	}
 
-	other := New(func() *tls.Config { return member.NewAuthority(t, "other").Client("", "") }, zap.NewNop())
+	other := New(func() *tls.Config { return member.NewAuthority(t, "other").Client("", "") }, Keepalive{}, zap.NewNop())
 	defer other.Close()
 	nc, err := other.dial(t.Context(), Target{address, address})
 	require.Nil(t, nc)
@@ -288,19 +291,59 @@ func TestSet_LeavesOutAServerThatDoesNotAnswer(t *testing.T) {
 	s := open(t, a, b)
 	require.True(t, send(s, block("Never", nil), nil, newCall()))
 	isStuck := func() bool { return slices.ContainsFunc(*s.ready.Load(), (*conn).isStuck) }
-	for began := time.Now(); ; {
-		require.Eventually(t, isStuck, time.Minute, 10*time.Millisecond)
-		for range 10 {
-			c := newCall()
-			require.True(t, send(s, block("Echo", nil), []byte("x"), c))
-			require.Equal(t, "x", c.wait(t).message)
-		}
-		if isStuck() {
-			return // the server got none of these calls
-		}
-		// On a busy machine the server may have answered a probe instead. Then the test begins again.
-		require.Less(t, time.Since(began), time.Minute, "the server gets calls")
+	require.Eventually(t, isStuck, time.Minute, 10*time.Millisecond)
+	for range 10 {
+		c := newCall()
+		require.True(t, send(s, block("Echo", nil), []byte("x"), c))
+		require.Equal(t, "x", c.wait(t).message)
 	}
+	require.True(t, isStuck(), "the server got none of these calls")
+}
+
+func TestSet_SendsTheNameOfEachServer(t *testing.T) {
+	a, _ := theirs(t)
+	b, _ := theirs(t)
+	s := open(t, a, b)
+	var names []string
+	for range 2 {
+		c := newCall()
+		require.True(t, send(s, block("Authority", nil), nil, c))
+		names = append(names, c.wait(t).message)
+	}
+	require.ElementsMatch(t, []string{a, b}, names)
+}
+
+func TestSet_ARemovedServerAnswersItsOpenCalls(t *testing.T) {
+	address, _ := ours(t)
+	s := open(t, address)
+	echo, never := newCall(), newCall()
+	require.True(t, s.Send(block("Never", nil), nil, never))
+	require.True(t, s.Send(block("Echo", nil), []byte("x"), echo))
+	s.SetTargets(nil)
+	require.Equal(t, answer{message: "x"}, echo.wait(t))
+	s.Close()
+	require.Equal(t, codes.Unavailable, never.wait(t).err.Code())
+}
+
+func TestConn_EndsAtTheFirstUnansweredPing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		c := newConn(client, "test", func(*conn, bool) {})
+		require.True(t, c.send(block("Never", nil), nil, newCall()))
+		go func() {
+			io.CopyN(io.Discard, server, int64(len(http2.ClientPreface)))
+			frames := http2.NewFramer(server, server)
+			answerOnce := sync.OnceFunc(func() { frames.WritePing(true, [8]byte{}) })
+			for f, err := frames.ReadFrame(); err == nil; f, err = frames.ReadFrame() {
+				if f.Header().Type == http2.FramePing {
+					answerOnce()
+				}
+			}
+		}()
+		began := time.Now()
+		require.ErrorIs(t, c.serve(Keepalive{Time: time.Minute, Timeout: time.Second}), errSilent)
+		require.Equal(t, 2*time.Minute+time.Second, time.Since(began))
+	})
 }
 
 // TestConn_AnswersOnceWhateverTheServerSends has servers that send frames in any order, with any content.
@@ -334,17 +377,17 @@ func TestConn_AnErrorPageIsUnavailable(t *testing.T) {
 
 func TestConn_ConfirmsASmallerHeaderTable(t *testing.T) {
 	client, server := net.Pipe()
-	c := newConn(client, func(*conn, bool) {})
+	c := newConn(client, "test", func(*conn, bool) {})
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer server.Close()
-	running.Go(func() { _ = c.serve() })
+	running.Go(func() { _ = c.serve(Keepalive{}) })
 	frames := http2.NewFramer(server, server)
 	running.Go(func() { _ = frames.WriteSettings(http2.Setting{ID: http2.SettingHeaderTableSize}) })
 	_, err := io.ReadFull(server, make([]byte, len(http2.ClientPreface)))
 	require.NoError(t, err)
 	echo := block("Echo", nil)
-	for want := [][]byte{append([]byte{emptyTable}, echo...), echo}; len(want) > 0; {
+	for want := [][]byte{slices.Concat([]byte{emptyTable}, c.authority, echo), slices.Concat(c.authority, echo)}; len(want) > 0; {
 		f, err := frames.ReadFrame()
 		require.NoError(t, err)
 		switch f := f.(type) {
@@ -365,7 +408,7 @@ func TestConn_ConfirmsASmallerHeaderTable(t *testing.T) {
 func callAnsweredBy(t *testing.T, sent []byte) *testCall {
 	t.Helper()
 	client, server := net.Pipe()
-	c := newConn(client, func(*conn, bool) {})
+	c := newConn(client, "test", func(*conn, bool) {})
 	one := newCall()
 	require.True(t, c.send(block("Echo", nil), []byte("x"), one))
 	go io.Copy(io.Discard, server)
@@ -373,6 +416,6 @@ func callAnsweredBy(t *testing.T, sent []byte) *testCall {
 		server.Write(sent)
 		server.Close()
 	}()
-	require.Error(t, c.serve())
+	require.Error(t, c.serve(Keepalive{}))
 	return one
 }

@@ -32,9 +32,6 @@ const (
 	// emptyTable is the HPACK instruction that sets the size of the dynamic table to 0. Requests never use that table.
 	emptyTable = 0x20
 
-	// silence is how long a server may send nothing while calls are open before it is pinged. After four times
-	// as long, the connection is closed.
-	silence = 5 * time.Second
 	// stuck is how long a server with open calls may be silent before other servers are preferred.
 	stuck = time.Second
 )
@@ -46,8 +43,9 @@ var (
 
 // conn is a connection to a server.
 type conn struct {
-	nc     net.Conn
-	change func(c *conn, ready bool)
+	nc        net.Conn
+	authority []byte // the encoded header :authority
+	change    func(c *conn, ready bool)
 
 	// Owned by routineRead.
 	fr     *http2.Framer
@@ -90,8 +88,8 @@ type call struct {
 	reply   reply
 }
 
-func newConn(nc net.Conn, change func(*conn, bool)) *conn {
-	c := &conn{nc: nc, change: change, reader: nc}
+func newConn(nc net.Conn, authority string, change func(*conn, bool)) *conn {
+	c := &conn{nc: nc, authority: encodeFields(":authority", authority), change: change, reader: nc}
 	if s, ok := socket.Of(nc); ok {
 		c.socket, c.reader = s, s
 	}
@@ -110,13 +108,15 @@ func newConn(nc net.Conn, change func(*conn, bool)) *conn {
 }
 
 // serve runs the connection to its end, and returns the reason.
-func (c *conn) serve() error {
+func (c *conn) serve(k Keepalive) error {
 	c.read.Store(time.Now().UnixNano())
 	var tasks sync.WaitGroup
 	tasks.Go(c.routineWrite)
 	c.flush()
 	stop := make(chan struct{})
-	tasks.Go(func() { c.routineProbe(stop) })
+	if k.Time > 0 {
+		tasks.Go(func() { c.routineProbe(k, stop) })
+	}
 	c.fail(c.routineRead())
 	close(stop)
 	tasks.Wait()
@@ -163,11 +163,12 @@ func (c *conn) send(block, message []byte, a Answerer) bool {
 }
 
 func (c *conn) sendLocked(block, message []byte, a Answerer) bool {
+	head := c.authority
 	if c.mu.resizeTable {
-		block = append([]byte{emptyTable}, block...)
+		head = append([]byte{emptyTable}, head...)
 	}
 	n := int64(len(message) + 5)
-	if c.mu.err != nil || c.mu.draining || n > c.mu.window || n > c.mu.streamWindow || len(block) > maxFrame ||
+	if c.mu.err != nil || c.mu.draining || n > c.mu.window || n > c.mu.streamWindow || len(head)+len(block) > maxFrame ||
 		uint32(len(c.mu.calls)) >= c.mu.streams || len(c.mu.out) > maxHeld {
 		return false
 	}
@@ -182,8 +183,8 @@ func (c *conn) sendLocked(block, message []byte, a Answerer) bool {
 	}
 	c.mu.calls[id] = &call{answer: a}
 	c.mu.window -= n
-	b := appendFrame(c.mu.out, len(block), http2.FrameHeaders, http2.FlagHeadersEndHeaders, id)
-	b = append(b, block...)
+	b := appendFrame(c.mu.out, len(head)+len(block), http2.FrameHeaders, http2.FlagHeadersEndHeaders, id)
+	b = append(append(b, head...), block...)
 	first := min(len(message), maxFrame-5)
 	b = appendFrame(b, 5+first, http2.FrameData, endIf(first == len(message)), id)
 	b = append(b, 0)
@@ -206,6 +207,15 @@ func endIf(last bool) http2.Flags {
 	return 0
 }
 
+// drain calls drainLocked, and closes the connection if it has no open call.
+func (c *conn) drain() {
+	c.mu.Lock()
+	c.drainLocked()
+	c.mu.Unlock()
+	c.flush() // Set.Flush does not see the connection any more
+	c.closeIfDrained()
+}
+
 // drainLocked makes the connection refuse new calls. The connection is closed after its last open call.
 func (c *conn) drainLocked() {
 	if !c.mu.draining {
@@ -222,25 +232,28 @@ func (c *conn) control(frame []byte) {
 	c.flush()
 }
 
-// routineProbe pings a server that is silent while calls are open, and closes the connection if the silence
-// lasts longer than 4*silence.
-func (c *conn) routineProbe(stop chan struct{}) {
-	ticker := time.NewTicker(silence)
-	defer ticker.Stop()
-	for {
+// routineProbe pings a server that is silent while calls are open, and closes the connection if it stays silent.
+func (c *conn) routineProbe(k Keepalive, stop chan struct{}) {
+	var pinged int64 // c.read at the last ping
+	for wait := k.Time; ; {
 		select {
-		case <-ticker.C:
+		case <-time.After(wait):
 		case <-stop:
 			return
 		}
 		c.mu.Lock()
-		open := len(c.mu.calls)
+		open, read := len(c.mu.calls), c.read.Load()
 		c.mu.Unlock()
-		switch silent := time.Since(time.Unix(0, c.read.Load())); {
-		case open == 0 || silent < silence:
-		case silent > 4*silence:
+		switch silent := time.Since(time.Unix(0, read)); {
+		case open == 0:
+			wait = k.Time
+		case read == pinged:
 			c.fail(errSilent)
+			return
+		case silent < k.Time:
+			wait = k.Time - max(silent, 0)
 		default:
+			pinged, wait = read, k.Timeout
 			c.control(append(appendFrame(nil, 8, http2.FramePing, 0, 0), make([]byte, 8)...))
 		}
 	}

@@ -1,20 +1,17 @@
 package caller
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"math/rand/v2"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
-	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/internal/rpc"
@@ -23,7 +20,13 @@ import (
 // Target is a server.
 type Target struct {
 	Address string // host:port, or unix:PATH
-	Name    string // its certificate must be valid for this name
+	Name    string // the :authority of requests; the certificate must be valid for it
+}
+
+// Keepalive has the settings of probes. A server is probed only while calls are open.
+type Keepalive struct {
+	Time    time.Duration // silence after which a server is pinged; 0 for never
+	Timeout time.Duration // silence after the ping that closes the connection
 }
 
 // Answerer gets the answer to a call.
@@ -39,6 +42,7 @@ type Answerer interface {
 // Set has a connection to each of its servers. New makes it, and Close ends it.
 type Set struct {
 	tls    func() *tls.Config // nil without TLS
+	probes Keepalive
 	logger *zap.Logger
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -52,14 +56,15 @@ type Set struct {
 
 // New returns a Set without servers. config returns the TLS configuration for each new connection. If
 // config is nil, TLS is not used.
-func New(config func() *tls.Config, logger *zap.Logger) *Set {
-	s := &Set{tls: config, logger: logger, targets: map[Target]context.CancelFunc{}}
+func New(config func() *tls.Config, probes Keepalive, logger *zap.Logger) *Set {
+	s := &Set{tls: config, probes: probes, logger: logger, targets: map[Target]context.CancelFunc{}}
 	s.ready.Store(&[]*conn{})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
 
-// SetTargets replaces the servers. Connections to servers that are in both lists stay.
+// SetTargets replaces the servers. Connections to servers that are in both lists stay. The others are closed after
+// their open calls.
 func (s *Set) SetTargets(targets []Target) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,47 +119,6 @@ func (s *Set) Flush() {
 	}
 }
 
-// AppendTimeout appends the header grpc-timeout to a header block. The timeout is rounded up to seconds, so that the
-// server's cache of header blocks stays useful. It is left out if it has more than the eight digits that gRPC allows.
-func AppendTimeout(block []byte, timeout time.Duration) []byte {
-	const name = "\x10\x0cgrpc-timeout" // a literal field that is never indexed
-	seconds := int64(max(timeout, 0)/time.Second) + 1
-	if seconds > 99_999_999 {
-		return block
-	}
-	value := strconv.FormatInt(seconds, 10) + "S"
-	return append(append(append(block, name...), byte(len(value))), value...)
-}
-
-// HeaderBlock returns the encoded headers of requests for a method.
-func HeaderBlock(secure bool, authority, path string, metadata map[string][]string) []byte {
-	var block bytes.Buffer
-	e := hpack.NewEncoder(&block)
-	// Sensitive fields never enter the dynamic table of HPACK, so the block can be sent any number of times.
-	add := func(name, value string) {
-		e.WriteField(hpack.HeaderField{Name: name, Value: value, Sensitive: true})
-	}
-	scheme := "http"
-	if secure {
-		scheme = "https"
-	}
-	add(":method", "POST")
-	add(":scheme", scheme)
-	add(":path", path)
-	add(":authority", authority)
-	add("content-type", "application/grpc")
-	add("te", "trailers")
-	for name, values := range metadata {
-		for _, v := range values {
-			if strings.HasSuffix(name, "-bin") {
-				v = encodeBinary(v)
-			}
-			add(name, v)
-		}
-	}
-	return block.Bytes()
-}
-
 const (
 	dialTimeout          = 3 * time.Second
 	firstPause, maxPause = 50 * time.Millisecond, 2 * time.Second
@@ -166,7 +130,7 @@ func (s *Set) routineConnect(ctx context.Context, t Target) {
 		began := time.Now()
 		nc, err := s.dial(ctx, t)
 		if err == nil {
-			err = s.run(ctx, nc)
+			err = s.run(ctx, nc, t.Name)
 		}
 		if time.Since(began) > maxPause {
 			pause = firstPause
@@ -208,12 +172,12 @@ func (s *Set) dial(ctx context.Context, t Target) (net.Conn, error) {
 	return secure, nil
 }
 
-// run uses a connection until it fails, or ctx ends.
-func (s *Set) run(ctx context.Context, nc net.Conn) error {
-	c := newConn(nc, func(c *conn, ready bool) { s.change(c, ready) })
-	stop := context.AfterFunc(ctx, func() { c.fail(context.Canceled) })
-	defer stop()
-	return c.serve()
+// run uses a connection until it fails or the Set is closed. When ctx ends, the connection is drained.
+func (s *Set) run(ctx context.Context, nc net.Conn, authority string) error {
+	c := newConn(nc, authority, s.change)
+	defer context.AfterFunc(ctx, c.drain)()
+	defer context.AfterFunc(s.ctx, func() { c.fail(context.Canceled) })()
+	return c.serve(s.probes)
 }
 
 // change adds a connection to those that take calls, or removes it.

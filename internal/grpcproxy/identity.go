@@ -49,11 +49,11 @@ func (p *Proxy) originOfCall(call *rpc.Call) *origin {
 		return c
 	}
 	c := originOf(call.Conn(), call.EachMetadata)
-	member := p.endpoints()[0]
-	c.block = caller.HeaderBlock(member.secure, member.name, call.Path(), c.metadata)
+	secure := p.endpoints()[0].secure
+	c.block = caller.HeaderBlock(secure, call.Path(), c.metadata)
 	led := c.metadata.Copy() // also with one endpoint: more may be found later
 	led.Set("hasleader", "true")
-	c.led = caller.HeaderBlock(member.secure, member.name, call.Path(), led)
+	c.led = caller.HeaderBlock(secure, call.Path(), led)
 	call.SetHeaderCache(c)
 	return c
 }

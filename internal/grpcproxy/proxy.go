@@ -1,6 +1,7 @@
 package grpcproxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -121,9 +122,18 @@ func New(c Config) (*Proxy, error) {
 	if endpoints[0].secure {
 		config = memberTLS(&c)
 	}
-	p.express = caller.New(config, c.Logger)
+	p.express = caller.New(config, probes(&c), c.Logger)
 	p.express.SetTargets(targets(endpoints))
 	return p, nil
+}
+
+// probes returns the keepalive settings, with the minimum and the default that grpc-go applies to the other connections.
+func probes(c *Config) caller.Keepalive {
+	const leastTime, defaultTimeout = 10 * time.Second, 20 * time.Second
+	if c.KeepAliveTime <= 0 {
+		return caller.Keepalive{}
+	}
+	return caller.Keepalive{Time: max(c.KeepAliveTime, leastTime), Timeout: cmp.Or(c.KeepAliveTimeout, defaultTimeout)}
 }
 
 func targets(endpoints []endpoint) []caller.Target {

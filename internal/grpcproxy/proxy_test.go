@@ -82,7 +82,7 @@ func deafCalls(t *testing.T, address, path string, request []byte, calls int) {
 	out.WriteString(http2.ClientPreface)
 	f := http2.NewFramer(&out, nil)
 	require.NoError(t, f.WriteSettings())
-	block := caller.HeaderBlock(false, "proxy", path, nil)
+	block := caller.HeaderBlock(false, path, nil)
 	for i := range calls {
 		id := uint32(2*i + 1)
 		require.NoError(t, f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block, EndHeaders: true}))
