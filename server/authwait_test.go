@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
@@ -92,6 +93,30 @@ func TestWaitingCall_WithCachedHeadersOutlivesItsToken(t *testing.T) {
 	for _, call := range calls {
 		require.NoError(t, call.RecvMsg(&pb.RangeResponse{}))
 	}
+}
+
+// A lagging member accepts a token after a barrier. Before the put is applied, a role is added and the token expires.
+func TestWaitingCall_AtALaggingMemberOutlivesItsToken(t *testing.T) {
+	c := newIsland(t, "jwt", 3)
+	leader := leaderOf(t, c.members)
+	follower := c.members[(leader+1)%3]
+	root := somebody{t, dial(t, c.members[leader]), ""}.enable()
+	require.Eventually(t, func() bool { return follower.state.View().Auth.Enabled }, time.Minute, time.Millisecond)
+	c.cut.Store(follower.state.Data.Identity.MemberID)
+	root.addRole("missed")
+	fresh := root.login("root", "r")
+	fresh.conn = dial(t, follower)
+	c.admitted.Store(new(func() {
+		c.admitted.Store(nil)
+		_, err := ask[pb.AuthRoleAddResponse](root, "Auth/RoleAdd", &pb.AuthRoleAddRequest{Name: "another"})
+		assert.NoError(t, err)
+		c.later.Add(int64(time.Hour))
+	}))
+	put := make(chan error, 1)
+	go func() { put <- fresh.put("k", "v") }()
+	require.Eventually(t, func() bool { return c.barriers.Load() > 0 }, time.Minute, time.Millisecond)
+	c.cut.Store(0)
+	require.NoError(t, <-put)
 }
 
 // The answer of one branch is too large. If a revoked user got that error, it would show the result of the comparison.

@@ -49,6 +49,12 @@ func (g *Guard) authorizeUnary(required methods.Access, inline func(*rpc.Call)) 
 	var enter func(c *rpc.Call, who Credential, caughtUp bool)
 	enter = func(c *rpc.Call, who Credential, caughtUp bool) {
 		v := g.c.View()
+		if caughtUp && v.Auth.Enabled && who.token != "" {
+			if known, err := g.validateToken(v.Auth, who, true); err == nil {
+				cacheAuth(c, known)
+				who.cached = known
+			}
+		}
 		if by, err := g.subjectOf(v.Auth, who, true); err == nil {
 			noteUser(c, by.User)
 		}

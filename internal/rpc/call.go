@@ -99,8 +99,7 @@ func (call *Call) KeepPayload() *Call {
 	return call.Keep()
 }
 
-// SetUserData stores a value with the call. The handler must call it before another goroutine
-// gets the Call.
+// SetUserData stores a value with the call. It must not run concurrently with UserData.
 func (call *Call) SetUserData(mark any) {
 	call.conn.mu.Lock() // the call may end at any time
 	call.userData = mark
