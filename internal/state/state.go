@@ -178,7 +178,7 @@ func (s *State) Drop(m *raftpb.SnapshotMetadata) {
 }
 
 // Install implements replica.State. Reads of the old state either complete, or get
-// store.ErrReplaced and retry.
+// store.ErrReplaced.
 func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 	next, err := s.Data.Take(m.GetIndex(), m.GetTerm())
 	if err != nil {
