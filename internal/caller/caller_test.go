@@ -2,6 +2,7 @@ package caller
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -325,7 +326,15 @@ func TestSet_ARemovedServerAnswersItsOpenCalls(t *testing.T) {
 	require.Equal(t, codes.Unavailable, never.wait(t).err.Code())
 }
 
-func TestConn_EndsAtTheFirstUnansweredPing(t *testing.T) {
+func TestConn_EndsIfTheServerStaysSilent(t *testing.T) {
+	require.Equal(t, 121*time.Second, lifetime(t, Keepalive{Time: time.Minute, Timeout: time.Second}))
+	require.Equal(t, 62*time.Second, lifetime(t, Keepalive{Time: time.Second, Timeout: time.Minute}))
+	require.Equal(t, time.Hour+drainTimeout, lifetime(t, Keepalive{}))
+}
+
+// lifetime returns how long a connection with an open call lasts. Its server answers only one ping, and is removed
+// after an hour.
+func lifetime(t *testing.T, k Keepalive) (lasted time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		client, server := net.Pipe()
 		c := newConn(client, "test", func(*conn, bool) {})
@@ -341,9 +350,12 @@ func TestConn_EndsAtTheFirstUnansweredPing(t *testing.T) {
 			}
 		}()
 		began := time.Now()
-		require.ErrorIs(t, c.serve(Keepalive{Time: time.Minute, Timeout: time.Second}), errSilent)
-		require.Equal(t, 2*time.Minute+time.Second, time.Since(began))
+		listed, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		require.ErrorIs(t, c.serve(k, listed.Done()), errSilent)
+		lasted = time.Since(began)
 	})
+	return lasted
 }
 
 // TestConn_AnswersOnceWhateverTheServerSends has servers that send frames in any order, with any content.
@@ -381,7 +393,7 @@ func TestConn_ConfirmsASmallerHeaderTable(t *testing.T) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer server.Close()
-	running.Go(func() { _ = c.serve(Keepalive{}) })
+	running.Go(func() { _ = c.serve(Keepalive{}, nil) })
 	frames := http2.NewFramer(server, server)
 	running.Go(func() { _ = frames.WriteSettings(http2.Setting{ID: http2.SettingHeaderTableSize}) })
 	_, err := io.ReadFull(server, make([]byte, len(http2.ClientPreface)))
@@ -416,6 +428,6 @@ func callAnsweredBy(t *testing.T, sent []byte) *testCall {
 		server.Write(sent)
 		server.Close()
 	}()
-	require.Error(t, c.serve(Keepalive{}))
+	require.Error(t, c.serve(Keepalive{}, nil))
 	return one
 }

@@ -32,6 +32,8 @@ const (
 	// emptyTable is the HPACK instruction that sets the size of the dynamic table to 0. Requests never use that table.
 	emptyTable = 0x20
 
+	// drainTimeout is how long a removed server may take to answer its open calls.
+	drainTimeout = time.Minute
 	// stuck is how long a server with open calls may be silent before other servers are preferred.
 	stuck = time.Second
 )
@@ -107,13 +109,14 @@ func newConn(nc net.Conn, authority string, change func(*conn, bool)) *conn {
 	return c
 }
 
-// serve runs the connection to its end, and returns the reason.
-func (c *conn) serve(k Keepalive) error {
+// serve runs the connection to its end, and returns the reason. The caller closes removed to drain the connection.
+func (c *conn) serve(k Keepalive, removed <-chan struct{}) error {
 	c.read.Store(time.Now().UnixNano())
 	var tasks sync.WaitGroup
 	tasks.Go(c.routineWrite)
 	c.flush()
 	stop := make(chan struct{})
+	tasks.Go(func() { c.routineDrain(removed, stop) })
 	if k.Time > 0 {
 		tasks.Go(func() { c.routineProbe(k, stop) })
 	}
@@ -207,13 +210,23 @@ func endIf(last bool) http2.Flags {
 	return 0
 }
 
-// drain calls drainLocked, and closes the connection if it has no open call.
-func (c *conn) drain() {
+// routineDrain drains the connection when removed is closed. Open calls have drainTimeout to end.
+func (c *conn) routineDrain(removed, stop <-chan struct{}) {
+	select {
+	case <-removed:
+	case <-stop:
+		return
+	}
 	c.mu.Lock()
 	c.drainLocked()
 	c.mu.Unlock()
 	c.flush() // Set.Flush does not see the connection any more
 	c.closeIfDrained()
+	select {
+	case <-time.After(drainTimeout):
+		c.fail(errSilent)
+	case <-stop:
+	}
 }
 
 // drainLocked makes the connection refuse new calls. The connection is closed after its last open call.
@@ -234,7 +247,8 @@ func (c *conn) control(frame []byte) {
 
 // routineProbe pings a server that is silent while calls are open, and closes the connection if it stays silent.
 func (c *conn) routineProbe(k Keepalive, stop chan struct{}) {
-	var pinged int64 // c.read at the last ping
+	var pinged int64  // c.read at the last ping
+	var due time.Time // the deadline of its answer
 	for wait := k.Time; ; {
 		select {
 		case <-time.After(wait):
@@ -248,12 +262,14 @@ func (c *conn) routineProbe(k Keepalive, stop chan struct{}) {
 		case open == 0:
 			wait = k.Time
 		case read == pinged:
-			c.fail(errSilent)
-			return
+			if wait = min(k.Time, time.Until(due)); wait <= 0 {
+				c.fail(errSilent)
+				return
+			}
 		case silent < k.Time:
 			wait = k.Time - max(silent, 0)
 		default:
-			pinged, wait = read, k.Timeout
+			pinged, due, wait = read, time.Now().Add(k.Timeout), min(k.Time, k.Timeout)
 			c.control(append(appendFrame(nil, 8, http2.FramePing, 0, 0), make([]byte, 8)...))
 		}
 	}

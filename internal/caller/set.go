@@ -175,9 +175,9 @@ func (s *Set) dial(ctx context.Context, t Target) (net.Conn, error) {
 // run uses a connection until it fails or the Set is closed. When ctx ends, the connection is drained.
 func (s *Set) run(ctx context.Context, nc net.Conn, authority string) error {
 	c := newConn(nc, authority, s.change)
-	defer context.AfterFunc(ctx, c.drain)()
-	defer context.AfterFunc(s.ctx, func() { c.fail(context.Canceled) })()
-	return c.serve(s.probes)
+	stop := context.AfterFunc(s.ctx, func() { c.fail(context.Canceled) })
+	defer stop()
+	return c.serve(s.probes, ctx.Done())
 }
 
 // change adds a connection to those that take calls, or removes it.
