@@ -63,7 +63,7 @@ func Command(logger *zap.Logger, ready func(net.Addr)) *cobra.Command {
 }
 
 func (s *settings) run(ctx context.Context, logger *zap.Logger, ready func(net.Addr)) error {
-	endpoints, err := s.addresses(ctx, logger)
+	endpoints, err := s.addresses(ctx)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,13 @@ func (s *settings) run(ctx context.Context, logger *zap.Logger, ready func(net.A
 		return err
 	}
 	// A client takes two descriptors: its own connection, and one to a member.
-	g, err := New(Options{Endpoints: endpoints, RetryDelay: s.retryDelay, Connections: max(shares.Clients/2, 1), Logger: logger})
+	o := Options{Endpoints: endpoints, RetryDelay: s.retryDelay, Connections: max(shares.Clients/2, 1), Logger: logger}
+	if s.discoverySRV != "" && s.trustedCAFile != "" && !s.insecureDiscovery {
+		if err := s.verifyAll(ctx, &o); err != nil {
+			return err
+		}
+	}
+	g, err := New(o)
 	if err != nil {
 		return err
 	}
@@ -81,7 +87,7 @@ func (s *settings) run(ctx context.Context, logger *zap.Logger, ready func(net.A
 	if err != nil {
 		return fmt.Errorf("--listen-addr: %w", err)
 	}
-	logger.Info("ready to proxy client requests", zap.Stringer("listen-addr", l.Addr()), zap.Strings("endpoints", endpoints))
+	logger.Info("ready to proxy client requests", zap.Stringer("listen-addr", l.Addr()), zap.Strings("endpoints", o.Endpoints))
 	ready(l.Addr())
 	stop := context.AfterFunc(ctx, g.Close)
 	defer stop()
@@ -90,7 +96,7 @@ func (s *settings) run(ctx context.Context, logger *zap.Logger, ready func(net.A
 
 // addresses returns the endpoints as host:port: those of the SRV records if there is a domain, and otherwise those of
 // --endpoints.
-func (s *settings) addresses(ctx context.Context, logger *zap.Logger) ([]string, error) {
+func (s *settings) addresses(ctx context.Context) ([]string, error) {
 	if s.discoverySRV == "" {
 		var all []string
 		for _, e := range s.endpoints {
@@ -106,11 +112,6 @@ func (s *settings) addresses(ctx context.Context, logger *zap.Logger) ([]string,
 	if err != nil {
 		return nil, fmt.Errorf("--discovery-srv=%s: %w", s.discoverySRV, err)
 	}
-	if s.trustedCAFile != "" && !s.insecureDiscovery {
-		if urls, err = s.verified(ctx, urls, logger); err != nil {
-			return nil, err
-		}
-	}
 	var all []string
 	for _, u := range urls {
 		all = append(all, u.Host)
@@ -118,26 +119,29 @@ func (s *settings) addresses(ctx context.Context, logger *zap.Logger) ([]string,
 	return all, nil
 }
 
-// verified returns the endpoints that have a certificate from the CA in --trusted-ca-file. DNS answers can be
+// verifyAll moves the endpoints that show no certificate from the CA in --trusted-ca-file to o.Unverified. DNS answers can be
 // forged, so without this check the gateway could forward client data to any host.
-func (s *settings) verified(ctx context.Context, urls []url.URL, logger *zap.Logger) ([]url.URL, error) {
-	client, err := cert.NewClient(cert.ClientOptions{Files: cert.Files{CA: s.trustedCAFile}, Logger: logger})
+func (s *settings) verifyAll(ctx context.Context, o *Options) error {
+	client, err := cert.NewClient(cert.ClientOptions{Files: cert.Files{CA: s.trustedCAFile}, Logger: o.Logger})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var failures []error
-	good := slices.DeleteFunc(urls, func(u url.URL) bool {
-		err := s.verify(ctx, client, u)
+	o.Unverified = map[string]func(context.Context) error{}
+	o.Endpoints = slices.DeleteFunc(o.Endpoints, func(address string) bool {
+		verify := func(ctx context.Context) error { return s.verify(ctx, client, url.URL{Host: address}) }
+		err := verify(ctx)
 		if err != nil {
-			logger.Warn("ignoring a discovered endpoint that cannot be verified", zap.String("endpoint", u.Host), zap.Error(err))
-			failures = append(failures, fmt.Errorf("%s: %w", u.Host, err))
+			o.Logger.Warn("ignoring a discovered endpoint until it can be verified", zap.String("endpoint", address), zap.Error(err))
+			failures = append(failures, fmt.Errorf("%s: %w", address, err))
+			o.Unverified[address] = verify
 		}
 		return err != nil
 	})
-	if len(good) == 0 {
-		return nil, fmt.Errorf("--discovery-srv=%s: no endpoint can be verified: %w", s.discoverySRV, errors.Join(failures...))
+	if len(o.Endpoints) == 0 {
+		return fmt.Errorf("--discovery-srv=%s: no endpoint can be verified: %w", s.discoverySRV, errors.Join(failures...))
 	}
-	return good, nil
+	return nil
 }
 
 // verify makes a TLS handshake with an endpoint. Its certificate must be valid for its host, or

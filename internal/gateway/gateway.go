@@ -25,6 +25,9 @@ const dialTimeout = 3 * time.Second
 type Options struct {
 	// Endpoints are the addresses of the members as host:port. There must be at least one.
 	Endpoints []string
+	// Unverified has further endpoints. Each gets clients only after its function has returned nil. The functions may
+	// be called concurrently.
+	Unverified map[string]func(context.Context) error
 	// RetryDelay is the time between two attempts to reach an endpoint that is down.
 	RetryDelay time.Duration
 	// Connections is the number of clients that may be connected at once; 0 for any number.
@@ -54,8 +57,9 @@ type Gateway struct {
 
 // endpoint is a member's address, and whether the last attempt to connect to it has failed.
 type endpoint struct {
-	address string
-	down    atomic.Bool
+	address    string
+	down       atomic.Bool
+	unverified atomic.Bool
 }
 
 // New returns a Gateway without listeners; see Serve. It retries endpoints that are down, until it
@@ -70,6 +74,12 @@ func New(o Options) (*Gateway, error) {
 	g := &Gateway{options: o, dialTimeout: dialTimeout}
 	for _, address := range o.Endpoints {
 		g.endpoints = append(g.endpoints, &endpoint{address: address})
+	}
+	for address := range o.Unverified {
+		e := &endpoint{address: address}
+		e.down.Store(true)
+		e.unverified.Store(true)
+		g.endpoints = append(g.endpoints, e)
 	}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.mu.open = map[io.Closer]struct{}{}
@@ -218,6 +228,10 @@ func (g *Gateway) connect() net.Conn {
 
 // dial connects to an endpoint, and records whether it is up.
 func (g *Gateway) dial(e *endpoint) net.Conn {
+	if e.unverified.Load() && g.options.Unverified[e.address](g.ctx) != nil {
+		return nil
+	}
+	e.unverified.Store(false)
 	c, err := (&net.Dialer{Timeout: g.dialTimeout}).DialContext(g.ctx, "tcp", e.address)
 	if g.ctx.Err() != nil {
 		if err == nil {

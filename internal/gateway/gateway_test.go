@@ -3,9 +3,12 @@ package gateway
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
+	"sync"
 	"testing"
 	"time"
 
@@ -130,22 +133,21 @@ func TestGateway_BoundsItsConnections(t *testing.T) {
 }
 
 func TestSettings_Addresses(t *testing.T) {
-	logger := zaptest.NewLogger(t)
 	s := settings{endpoints: []string{"127.0.0.1:1", "https://a.test:2/", "http://[::1]:3"}}
-	all, err := s.addresses(t.Context(), logger)
+	all, err := s.addresses(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"127.0.0.1:1", "a.test:2", "[::1]:3"}, all)
 
 	s.endpoints = []string{"127.0.0.1"}
-	_, err = s.addresses(t.Context(), logger)
+	_, err = s.addresses(t.Context())
 	require.ErrorContains(t, err, `"127.0.0.1": expected host:port or a URL`)
 
 	s.discoverySRV = "plain.test"
 	s.resolver = srvtest.Resolver(t, map[string][]net.SRV{"_etcd-client._tcp.plain.test": {{Target: "a.plain.test", Port: 7}}})
-	_, err = s.addresses(t.Context(), logger)
+	_, err = s.addresses(t.Context())
 	require.ErrorContains(t, err, "--discovery-srv=plain.test", "records without TLS are not trusted")
 	s.insecureDiscovery = true
-	all, err = s.addresses(t.Context(), logger)
+	all, err = s.addresses(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"a.plain.test:7"}, all)
 }
@@ -161,4 +163,55 @@ func TestCommand_ServesUntilItsContextEnds(t *testing.T) {
 	require.Equal(t, "a: hello\na: bye\n", ask(t, (<-ready).String()))
 	stop()
 	require.NoError(t, <-ended)
+}
+
+// shaker answers TLS handshakes at an address, with a certificate of ca for this common name.
+func shaker(t *testing.T, ca *member.Authority, name, address string) {
+	t.Helper()
+	pair, err := tls.LoadX509KeyPair(ca.Issue(name))
+	require.NoError(t, err)
+	l, err := tls.Listen("tcp", address, &tls.Config{Certificates: []tls.Certificate{pair}})
+	require.NoError(t, err)
+	var tasks sync.WaitGroup
+	tasks.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			tasks.Go(func() {
+				defer c.Close()
+				io.Copy(io.Discard, c)
+			})
+		}
+	})
+	t.Cleanup(func() {
+		l.Close()
+		tasks.Wait()
+	})
+}
+
+// A member that starts after the gateway gets clients. A host with a certificate of another CA gets none.
+func TestSettings_VerifiesLateEndpoints(t *testing.T) {
+	ca := member.NewAuthority(t, "ca")
+	early, late, forged := member.FreeAddress(t), member.FreeAddress(t), member.FreeAddress(t)
+	shaker(t, ca, "early", early)
+	shaker(t, member.NewAuthority(t, "other"), "forged", forged)
+	var records []net.SRV
+	for _, address := range []string{early, late, forged} {
+		records = append(records, net.SRV{Target: "localhost", Port: netip.MustParseAddrPort(address).Port()})
+	}
+	s := settings{listenAddr: member.FreeAddress(t), retryDelay: 10 * time.Millisecond, discoverySRV: "a.test", trustedCAFile: ca.File(),
+		resolver: srvtest.Resolver(t, map[string][]net.SRV{"_etcd-client-ssl._tcp.a.test": records})}
+	events := make(chan error, 2)
+	go func() { events <- s.run(t.Context(), zaptest.NewLogger(t), func(net.Addr) { events <- nil }) }()
+	require.NoError(t, <-events)
+	t.Cleanup(func() { require.NoError(t, <-events) })
+
+	shaker(t, ca, "late", late)
+	seen := map[string]int{}
+	for began := time.Now(); seen["late"] < 10; time.Sleep(time.Millisecond) {
+		require.Less(t, time.Since(began), time.Minute)
+		c, err := tls.Dial("tcp", s.listenAddr, &tls.Config{InsecureSkipVerify: true})
+		require.NoError(t, err)
+		seen[c.ConnectionState().PeerCertificates[0].Subject.CommonName]++
+		c.Close()
+	}
+	require.NotContains(t, seen, "forged")
 }
