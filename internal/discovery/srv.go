@@ -17,8 +17,7 @@ type SRVOptions struct {
 	Domain   string // --discovery-srv
 	Service  string // --discovery-srv-name
 	Resolver *net.Resolver
-	// WithinDomain refuses https URLs of hosts outside Domain. Without it, a forged record
-	// could name a host for which an attacker has a valid certificate of a public CA.
+	// WithinDomain refuses https URLs of hosts outside Domain; see srv.CheckDomain.
 	WithinDomain bool
 }
 
@@ -32,11 +31,11 @@ func FromSRV(ctx context.Context, o SRVOptions, advertised []url.URL) (all []url
 	if err != nil {
 		return nil, own, fmt.Errorf("--discovery-srv %s: %w", o.Domain, err)
 	}
+	if err := srv.CheckDomain(all, o.Domain); err != nil && o.WithinDomain {
+		return nil, own, fmt.Errorf("--discovery-srv %s: %w; --peer-trusted-ca-file allows such hosts", o.Domain, err)
+	}
 	texts, lists := make([]string, len(all)), make([][]string, len(all))
 	for i, u := range all {
-		if o.WithinDomain && u.Scheme == "https" && !isWithin(u.Hostname(), o.Domain) {
-			return nil, own, fmt.Errorf("--discovery-srv %s: the SRV record of %s is refused, since the host is outside the domain; --peer-trusted-ca-file allows such hosts", o.Domain, u.String())
-		}
 		texts[i] = u.String()
 		lists[i] = texts[i : i+1]
 	}
@@ -46,9 +45,4 @@ func FromSRV(ctx context.Context, o SRVOptions, advertised []url.URL) (all []url
 			advertised[0].String(), o.Domain, strings.Join(texts, ",")), err)
 	}
 	return all, all[i], nil
-}
-
-func isWithin(host, domain string) bool {
-	host, domain = strings.ToLower(host), strings.ToLower(strings.TrimSuffix(domain, "."))
-	return host == domain || strings.HasSuffix(host, "."+domain)
 }

@@ -242,7 +242,7 @@ func (s *settings) serve(ctx context.Context, p *Proxy, roster *Roster, cluster 
 	}
 	failed := make(chan error, 2)
 	if s.metricsAddr != "" {
-		m, err := s.listenMetrics(clientTLS, logger)
+		m, err := s.listenMetrics(clientTLS, p.config.Refused, logger)
 		if err != nil {
 			l.Close()
 			return err
@@ -268,7 +268,7 @@ func (s *settings) serve(ctx context.Context, p *Proxy, roster *Roster, cluster 
 }
 
 // listenMetrics opens the listener of --metrics-addr.
-func (s *settings) listenMetrics(clientTLS *tls.Config, logger *zap.Logger) (net.Listener, error) {
+func (s *settings) listenMetrics(clientTLS *tls.Config, refused listen.Refused, logger *zap.Logger) (net.Listener, error) {
 	u, err := url.Parse(s.metricsAddr)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 		return nil, fmt.Errorf("--metrics-addr=%s: expected http://host:port or https://host:port", s.metricsAddr)
@@ -276,13 +276,17 @@ func (s *settings) listenMetrics(clientTLS *tls.Config, logger *zap.Logger) (net
 	if u.Scheme == "https" && clientTLS == nil {
 		return nil, fmt.Errorf("--metrics-addr=%s: --cert-file and --key-file are required, too", s.metricsAddr)
 	}
+	shares, err := descriptors.Current()
+	if err != nil {
+		return nil, err
+	}
 	l, err := net.Listen("tcp", u.Host)
 	if err != nil {
 		return nil, fmt.Errorf("--metrics-addr: %w", err)
 	}
-	l = listen.Steady(l, logger)
+	l = listen.NewLimit(shares.Metrics, refused).Listener(listen.Steady(l, logger))
 	if u.Scheme == "https" {
-		l = listen.Secure(l, clientTLS, webTimeout, func(net.Addr, string, error) {})
+		l = listen.Secure(l, clientTLS, webTimeout, refused)
 	}
 	return l, nil
 }
@@ -295,6 +299,9 @@ func (s *settings) members(ctx context.Context) ([]string, error) {
 	urls, err := srv.Clients(ctx, s.resolver, s.discoverySRV, s.discoverySRVName, s.insecureDiscovery)
 	if err != nil {
 		return nil, fmt.Errorf("--discovery-srv=%s: %w", s.discoverySRV, err)
+	}
+	if err := srv.CheckDomain(urls, s.discoverySRV); err != nil && s.cacert == "" && !s.insecureSkipVerify && !s.insecureDiscovery {
+		return nil, fmt.Errorf("--discovery-srv=%s: %w; --cacert allows such hosts", s.discoverySRV, err)
 	}
 	var all []string
 	for _, u := range urls {

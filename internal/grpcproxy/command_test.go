@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -19,6 +20,7 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
+	"etcd.alt/internal/descriptors"
 	"etcd.alt/internal/srv/srvtest"
 	"etcd.alt/server"
 	"etcd.alt/test/member"
@@ -139,6 +141,12 @@ func TestCommand_ItsCertificateStandsForNoClient(t *testing.T) {
 	_, err = c.UserList(r.ctx)
 	require.ErrorIs(t, err, errs.UserEmpty)
 
+	leasing := r.client("https://"+r.member, func(c *client.Config) { c.TLS, c.DialOptions = ca.Client(cert, key), namelessCalls() })
+	_, err = leasing.Get(r.ctx, "k")
+	require.ErrorIs(t, err, errs.UserEmpty)
+	_, err = leasing.MemberList(r.ctx)
+	require.NoError(t, err, "the client of the leasing cache can synchronize its endpoints")
+
 	in := r.client(r.proxy, func(c *client.Config) { c.Username, c.Password = "root", "root" })
 	_, err = in.Get(r.ctx, "k")
 	require.NoError(t, err)
@@ -174,4 +182,31 @@ func TestSettings_FindsMembersByDNS(t *testing.T) {
 	all, err := s.members(t.Context())
 	require.NoError(t, err)
 	require.ElementsMatch(t, []string{"https://a.example.test:1", "https://b.example.test:2"}, all)
+}
+
+func TestSettings_HostsOutsideTheDomainNeedACA(t *testing.T) {
+	s := &settings{discoverySRV: "example.test", resolver: srvtest.Resolver(t, map[string][]net.SRV{
+		"_etcd-client-ssl._tcp.example.test": {{Target: "a.other-example.test", Port: 1}},
+	})}
+	_, err := s.members(t.Context())
+	require.ErrorContains(t, err, "outside the domain; --cacert")
+	s.cacert = "ca.pem"
+	_, err = s.members(t.Context())
+	require.NoError(t, err)
+}
+
+func TestCommand_LimitsConnectionsForMetrics(t *testing.T) {
+	address := member.FreeAddress(t)
+	runCommand(t, "--endpoints", startMember(t), "--metrics-addr", "http://"+address)
+	shares, err := descriptors.Current()
+	require.NoError(t, err)
+	for i := range shares.Metrics + 1 {
+		c, err := net.Dial("tcp", address)
+		require.NoError(t, err)
+		defer c.Close()
+		if _, err = io.WriteString(c, "GET /none HTTP/1.1\r\nHost: proxy\r\n\r\n"); err == nil {
+			_, err = c.Read(make([]byte, 1))
+		}
+		require.Equal(t, i < shares.Metrics, err == nil, "connection %d: %v", i, err)
+	}
 }

@@ -53,14 +53,18 @@ func (p *Proxy) execute(ctx context.Context, path string, request []byte) (raw, 
 	return answer.(message).MarshalVT()
 }
 
-// namelessCalls returns options that add the metadata key nameless to all calls of a connection.
+// namelessCalls returns options that add the metadata key nameless to the calls of a connection. MemberList keeps the
+// user of the certificate, because the proxy calls it only to synchronize its own endpoints.
 func namelessCalls() []grpc.DialOption {
 	without := func(ctx context.Context) context.Context {
 		return metadata.AppendToOutgoingContext(ctx, nameless, "application/grpc")
 	}
 	return []grpc.DialOption{
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
-			return next(without(ctx), method, req, res, conn, options...)
+			if method != memberListPath {
+				ctx = without(ctx)
+			}
+			return next(ctx, method, req, res, conn, options...)
 		}),
 		grpc.WithStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
 			return next(without(ctx), desc, conn, method, options...)

@@ -14,6 +14,7 @@ package srv
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"slices"
@@ -83,6 +84,18 @@ func Clients(ctx context.Context, r Resolver, domain, name string, insecure bool
 		return nil, errors.Join(err, plainErr)
 	}
 	return all, nil
+}
+
+// CheckDomain returns an error if an https URL has a host outside the domain. A forged record could name
+// a host for which an attacker has a valid certificate of a public CA.
+func CheckDomain(urls []url.URL, domain string) error {
+	domain = strings.ToLower(strings.TrimSuffix(domain, "."))
+	for _, u := range urls {
+		if host := strings.ToLower(u.Hostname()); u.Scheme == "https" && host != domain && !strings.HasSuffix(host, "."+domain) {
+			return fmt.Errorf("the SRV record of %s is refused, since the host is outside the domain", u.String())
+		}
+	}
+	return nil
 }
 
 // lookup returns the URLs of one service. It returns an error if it finds none.
