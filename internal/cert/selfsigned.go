@@ -43,7 +43,7 @@ func (s *SelfSigned) ensure(now time.Time) error {
 	switch {
 	case err == nil && now.Before(pair.Leaf.NotAfter):
 		return nil
-	case errors.Is(err, fs.ErrPermission):
+	case errors.As(err, new(*fs.PathError)) && !errors.Is(err, fs.ErrNotExist): // the files may be valid, and clients may trust them
 		return fmt.Errorf("%s: %w", s.Setting, err)
 	}
 	if err := s.make(now); err != nil {
