@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -157,10 +158,18 @@ func (t *tool) writeWhole(path string, s io.Reader, size int64) (err error) {
 	if err = os.Rename(part, path); err != nil {
 		return err
 	}
-	// Some systems cannot open a directory. The file exists in any case.
-	if dir, err := os.Open(filepath.Dir(path)); err == nil {
-		_ = dir.Sync()
-		_ = dir.Close()
+	return syncDirectory(filepath.Dir(path))
+}
+
+// syncDirectory makes a rename durable. It returns only errors of the disk, because some systems cannot open or sync a
+// directory.
+func syncDirectory(path string) error {
+	dir, err := os.Open(path)
+	if err == nil {
+		err = errors.Join(dir.Sync(), dir.Close())
+	}
+	if errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ENOSPC) {
+		return err
 	}
 	return nil
 }
