@@ -89,18 +89,41 @@ func (l *listedID) note(url string, id uint64) error {
 }
 
 // newTimeout bounds the wait for other members to report that this member has started before. Requests to
-// unreachable members and to members without data fail early, without this delay.
+// closed ports, unknown names and members without data fail early, without this delay.
 const newTimeout = 10 * time.Second
 
 // checkNew asks the other members of a new cluster whether this one has started before. If it has,
 // it has lost its data and its votes, and must not vote again. A member that does not answer is
-// assumed not to have seen this one start.
+// assumed not to have seen this one start. If no member has answered and an error may be temporary, checkNew asks again.
 func (m *Member) checkNew(ctx context.Context, members []member.Member, self member.Member) error {
-	ctx, cancel := context.WithTimeout(ctx, newTimeout)
+	asking, cancel := context.WithTimeout(ctx, newTimeout)
 	defer cancel()
-	return m.askOthers(ctx, members, self, func(_ *peer.Client, s said) (time.Duration, error) {
-		return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
-	})
+	for {
+		var answered bool
+		var temporary error
+		err := m.askOthers(asking, members, self, func(_ *peer.Client, s said) (time.Duration, error) {
+			if answered = answered || s.err == nil; isTemporary(s.err) {
+				temporary = s.err
+			}
+			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
+		})
+		if err != nil || answered || temporary == nil {
+			return cmp.Or(err, ctx.Err())
+		}
+		if !pause(asking) {
+			m.logger.Warn("cannot check whether this member has already been bootstrapped: no other member has answered", zap.Error(temporary))
+			return ctx.Err()
+		}
+	}
+}
+
+// isTemporary reports whether err is a timeout, or a failure of a DNS server.
+func isTemporary(err error) bool {
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		return lookup.Temporary()
+	}
+	network, ok := errors.AsType[net.Error](err)
+	return ok && network.Timeout() || errors.Is(err, context.DeadlineExceeded)
 }
 
 // said is the member list of another member, or the error of the request.

@@ -1,10 +1,14 @@
 package server
 
 import (
+	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -49,4 +53,33 @@ func TestJoin_BesideAMemberThatLags(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 3, begin.Self)
 	require.EqualValues(t, 12, begin.ClusterID)
+}
+
+// A member has lost its data, and its first request times out. It must not start under its old ID.
+func TestCheckNew_AsksAgainAfterATimeout(t *testing.T) {
+	other := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `[{"id":2,"name":"b","peerURLs":["https://127.0.0.1:1"],"clientURLs":["http://127.0.0.1:3"]}]`)
+	}))
+	var asked atomic.Bool
+	other.TLS = &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if !asked.Swap(true) {
+			io.Copy(io.Discard, hello.Conn) // until the member closes the connection
+		}
+		return nil, nil
+	}}
+	other.StartTLS()
+	defer other.Close()
+	m := &Member{config: testConfig(t), logger: zap.NewNop()}
+	m.config.PeerAutoTLS = true
+	self := member.Member{ID: 2}
+	require.ErrorContains(t, m.checkNew(t.Context(), []member.Member{{ID: 1, PeerURLs: []string{other.URL}}, self}, self), "already been bootstrapped")
+}
+
+// A signal arrives during the check. If the member wrote its data directory, no later start would repeat the check.
+func TestCheckNew_FailsIfItIsCancelled(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	m := &Member{config: testConfig(t), logger: zap.NewNop()}
+	self := member.Member{ID: 2}
+	require.ErrorIs(t, m.checkNew(ctx, []member.Member{{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}, self}, self), context.Canceled)
 }
