@@ -25,8 +25,8 @@ const dialTimeout = 3 * time.Second
 type Options struct {
 	// Endpoints are the addresses of the members as host:port. There must be at least one.
 	Endpoints []string
-	// Unverified has further endpoints. Each gets clients only after its function has returned nil. The functions may
-	// be called concurrently.
+	// Unverified has further endpoints. Each gets clients only after its function has returned nil. Until then, the
+	// function is called every RetryDelay.
 	Unverified map[string]func(context.Context) error
 	// RetryDelay is the time between two attempts to reach an endpoint that is down.
 	RetryDelay time.Duration
@@ -207,17 +207,21 @@ func pass(to, from net.Conn) {
 // were down before. It dials no endpoint twice, and returns nil if all fail.
 func (g *Gateway) connect() net.Conn {
 	first := int(g.turn.Add(1) - 1)
-	var down []*endpoint
-	for i := range g.endpoints {
-		if e := g.endpoints[(first+i)%len(g.endpoints)]; e.down.Load() {
+	var up, down []*endpoint
+	for _, e := range g.endpoints {
+		switch {
+		case e.unverified.Load(): // routineRetry verifies it
+		case e.down.Load():
 			down = append(down, e)
-		} else if c := g.dial(e); c != nil {
-			return c
+		default:
+			up = append(up, e)
 		}
 	}
-	for _, e := range down {
-		if c := g.dial(e); c != nil {
-			return c
+	for _, list := range [][]*endpoint{up, down} {
+		for i := range list {
+			if c := g.dial(list[(first+i)%len(list)]); c != nil {
+				return c
+			}
 		}
 	}
 	if g.ctx.Err() == nil {

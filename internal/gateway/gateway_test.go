@@ -206,12 +206,19 @@ func TestSettings_VerifiesLateEndpoints(t *testing.T) {
 
 	shaker(t, ca, "late", late)
 	seen := map[string]int{}
-	for began := time.Now(); seen["late"] < 10; time.Sleep(time.Millisecond) {
-		require.Less(t, time.Since(began), time.Minute)
+	connect := func() {
 		c, err := tls.Dial("tcp", s.listenAddr, &tls.Config{InsecureSkipVerify: true})
 		require.NoError(t, err)
 		seen[c.ConnectionState().PeerCertificates[0].Subject.CommonName]++
 		c.Close()
 	}
-	require.NotContains(t, seen, "forged")
+	for began := time.Now(); seen["late"] == 0; time.Sleep(time.Millisecond) {
+		require.Less(t, time.Since(began), time.Minute)
+		connect()
+	}
+	clear(seen)
+	for range 12 {
+		connect()
+	}
+	require.Equal(t, map[string]int{"early": 6, "late": 6}, seen)
 }
