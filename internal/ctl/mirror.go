@@ -154,6 +154,7 @@ func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 	}
 	source := mirrors.NewSyncer(m.from, m.prefix, 0)
 	if err := m.copyAll(ctx, source); err != nil {
+		fmt.Fprintf(t.stderr, "The first copy is incomplete: it has ended after %d keys\n", m.copied.Load())
 		return endedBy(ctx, err)
 	}
 	m.next = source.Revision() + 1
