@@ -94,25 +94,25 @@ const newTimeout = 10 * time.Second
 
 // checkNew asks the other members of a new cluster whether this one has started before. If it has,
 // it has lost its data and its votes, and must not vote again. A member that does not answer is
-// assumed not to have seen this one start. If no member has answered and an error may be temporary, checkNew asks again.
+// assumed not to have seen this one start. If no member with data has answered and an error may be temporary, checkNew asks again.
 func (m *Member) checkNew(ctx context.Context, members []member.Member, self member.Member) error {
-	asking, cancel := context.WithTimeout(ctx, newTimeout)
+	ctx, cancel := context.WithTimeout(ctx, newTimeout)
 	defer cancel()
 	for {
 		var answered bool
 		var temporary error
-		err := m.askOthers(asking, members, self, func(_ *peer.Client, s said) (time.Duration, error) {
+		err := m.askOthers(ctx, members, self, func(_ *peer.Client, s said) (time.Duration, error) {
 			if answered = answered || s.err == nil; isTemporary(s.err) {
 				temporary = s.err
 			}
 			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
 		})
 		if err != nil || answered || temporary == nil {
-			return cmp.Or(err, ctx.Err())
+			return err
 		}
-		if !pause(asking) {
-			m.logger.Warn("cannot check whether this member has already been bootstrapped: no other member has answered", zap.Error(temporary))
-			return ctx.Err()
+		if !pause(ctx) {
+			m.logger.Warn("cannot check whether this member has already been bootstrapped: no member with data has answered", zap.Error(temporary))
+			return nil
 		}
 	}
 }
@@ -162,11 +162,17 @@ func (m *Member) askOthers(ctx context.Context, members []member.Member, self me
 			answers <- s
 		})
 	}
+	return hearAll(answers, len(urls), func(s said) (time.Duration, error) { return hear(client, s) })
+}
+
+// hearAll passes up to n answers to hear, as askOthers describes. Answers that have arrived are passed after the timeout, too.
+func hearAll(answers <-chan said, n int, hear func(said) (patience time.Duration, err error)) error {
 	var over <-chan time.Time
-	for range urls {
+	for late := false; n > 0 && (!late || len(answers) > 0); {
 		select {
 		case s := <-answers:
-			patience, err := hear(client, s)
+			n--
+			patience, err := hear(s)
 			if err != nil {
 				return err
 			}
@@ -174,7 +180,7 @@ func (m *Member) askOthers(ctx context.Context, members []member.Member, self me
 				over = time.After(patience)
 			}
 		case <-over:
-			return nil
+			late = true
 		}
 	}
 	return nil

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -10,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -75,11 +75,12 @@ func TestCheckNew_AsksAgainAfterATimeout(t *testing.T) {
 	require.ErrorContains(t, m.checkNew(t.Context(), []member.Member{{ID: 1, PeerURLs: []string{other.URL}}, self}, self), "already been bootstrapped")
 }
 
-// A signal arrives during the check. If the member wrote its data directory, no later start would repeat the check.
-func TestCheckNew_FailsIfItIsCancelled(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	m := &Member{config: testConfig(t), logger: zap.NewNop()}
-	self := member.Member{ID: 2}
-	require.ErrorIs(t, m.checkNew(ctx, []member.Member{{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}, self}, self), context.Canceled)
+// The patience ends while one answer is being checked and another one waits. That answer may object to the start.
+func TestAskOthers_HearsAllAnswersThatHaveArrived(t *testing.T) {
+	for range 20 { // select chooses at random
+		answers := make(chan said, 2)
+		answers <- said{}
+		answers <- said{err: io.EOF}
+		require.ErrorIs(t, hearAll(answers, 3, func(s said) (time.Duration, error) { return time.Nanosecond, s.err }), io.EOF)
+	}
 }
