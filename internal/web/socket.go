@@ -25,8 +25,8 @@ func wantsSocket(r *http.Request) bool {
 	return r.Method == http.MethodGet && strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
-// serveSocket serves a path over a WebSocket: the client's frames are the body of the request,
-// and each line of the reply is a frame.
+// serveSocket serves a path over a WebSocket: the client's messages are the body of the request,
+// and each line of the reply is a message.
 //
 // Pages of the allowed origins may open a WebSocket. Browsers send cookies from any page, so if the token comes
 // from a cookie, the origin must be the member's own or listed by name.
@@ -122,7 +122,8 @@ func routineFrames(ctx context.Context, conn *websocket.Conn, to *io.PipeWriter)
 	for {
 		_, frame, err := conn.Read(ctx)
 		if err != nil {
-			_ = to.Close() // the body has ended
+			// A plain end of the body would count as an empty request, and the call would run.
+			_ = to.CloseWithError(io.ErrUnexpectedEOF)
 			return
 		}
 		// Frames after the end of the call are read and dropped, so that the closing handshake
@@ -131,13 +132,19 @@ func routineFrames(ctx context.Context, conn *websocket.Conn, to *io.PipeWriter)
 	}
 }
 
-// socketWriter is an http.ResponseWriter that sends each line as a frame.
+// maxFrame is the most bytes of a reply in one frame. A pong can be sent only between frames, and the library
+// closes a socket if a pong waits for five seconds.
+const maxFrame = 256 << 10
+
+// socketWriter is an http.ResponseWriter that sends each line as a message.
 type socketWriter struct {
 	ctx    context.Context
 	conn   *websocket.Conn
 	header http.Header
 	body   io.Closer
-	line   []byte // the incomplete last line
+
+	frame   []byte         // the part of the last line that is not sent yet
+	message io.WriteCloser // not nil if a part of the last line is sent
 }
 
 // Header implements http.ResponseWriter. The response header was sent with the handshake, so
@@ -158,30 +165,48 @@ func (w *socketWriter) EnableFullDuplex() error { return nil }
 func (w *socketWriter) SetReadDeadline(time.Time) error { return w.body.Close() }
 
 // Write implements http.ResponseWriter.
-func (w *socketWriter) Write(b []byte) (int, error) {
-	n := len(b)
-	for {
-		line, rest, whole := bytes.Cut(b, []byte{'\n'})
-		w.line = append(w.line, line...)
-		if !whole {
-			return n, nil
+func (w *socketWriter) Write(b []byte) (n int, err error) {
+	for n < len(b) && err == nil {
+		room := maxFrame - len(w.frame)
+		text, _, lineEnd := bytes.Cut(b[n:min(n+room, len(b))], []byte{'\n'})
+		w.frame = append(w.frame, text...)
+		n += len(text)
+		if lineEnd {
+			n++
+			err = w.endMessage()
+		} else if len(w.frame) == maxFrame {
+			err = w.sendFragment()
 		}
-		if err := w.send(); err != nil {
-			return 0, err
-		}
-		b = rest
 	}
+	return n, err
 }
 
 // flush sends a last line without a line end.
 func (w *socketWriter) flush() {
-	if len(w.line) > 0 {
-		_ = w.send() // the socket is closed next
+	if len(w.frame) > 0 || w.message != nil {
+		_ = w.endMessage() // the socket is closed next
 	}
 }
 
-func (w *socketWriter) send() error {
-	err := w.conn.Write(w.ctx, websocket.MessageText, w.line)
-	w.line = nil // an idle socket must not keep the memory of its longest line
+// sendFragment sends the buffered text as a part of a message.
+func (w *socketWriter) sendFragment() (err error) {
+	if w.message == nil {
+		if w.message, err = w.conn.Writer(w.ctx, websocket.MessageText); err != nil {
+			return err
+		}
+	}
+	_, err = w.message.Write(w.frame)
+	w.frame = w.frame[:0]
+	return err
+}
+
+// endMessage sends the buffered text, and ends the message.
+func (w *socketWriter) endMessage() (err error) {
+	if w.message == nil {
+		err = w.conn.Write(w.ctx, websocket.MessageText, w.frame)
+	} else if err = w.sendFragment(); err == nil {
+		err = w.message.Close()
+	}
+	w.frame, w.message = nil, nil // an idle socket keeps no buffer
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -119,4 +120,87 @@ func TestWebSocket(t *testing.T) {
 	_, res, err = open("/v3/nonsense", nil)
 	require.Error(t, err)
 	require.Equal(t, http.StatusNotFound, res.StatusCode)
+}
+
+func TestWebSocket_RunsNoCallWithoutARequest(t *testing.T) {
+	var calls atomic.Int32
+	served := make(chan struct{}, 1)
+	g := newGateway(1 << 10)
+	address := serveBehind(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		g.ServeHTTP(w, r)
+		served <- struct{}{}
+	}), []rpc.Method{{Path: "/etcdserverpb.Auth/AuthDisable", Inline: func(c *rpc.Call) {
+		calls.Add(1)
+		c.Reply(&etcdserverpb.AuthDisableResponse{})
+	}}})
+	for range 200 { // the end of the body races with the cancellation of the call
+		c, _, err := websocket.Dial(t.Context(), "ws://"+address+"/v3/auth/disable", nil)
+		require.NoError(t, err)
+		require.NoError(t, c.CloseNow())
+		<-served
+	}
+	require.Zero(t, calls.Load())
+}
+
+// socketPair returns both ends of a WebSocket.
+func socketPair(t *testing.T) (*socketWriter, *websocket.Conn) {
+	accepted := make(chan *websocket.Conn, 1)
+	address := serveBehind(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c, err := websocket.Accept(w, r, nil); err == nil {
+			accepted <- c
+			<-c.CloseRead(t.Context()).Done()
+		}
+	}), nil)
+	client, _, err := websocket.Dial(t.Context(), "ws://"+address, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = client.CloseNow() })
+	client.SetReadLimit(-1)
+	return &socketWriter{ctx: t.Context(), conn: <-accepted}, client
+}
+
+func TestSocketWriter_SendsEachLineAsOneMessage(t *testing.T) {
+	var lines []string
+	for _, n := range []int{1, maxFrame - 1, maxFrame, maxFrame + 1, 0, 3*maxFrame + 7, 2 * maxFrame} {
+		lines = append(lines, strings.Repeat("0123456", n/7+1)[:n])
+	}
+	text := []byte(strings.Join(lines, "\n"))
+	for _, step := range []int{1000, maxFrame, len(text)} {
+		w, client := socketPair(t)
+		written := make(chan error, 1)
+		go func() {
+			var errs []error
+			for part := range slices.Chunk(text, step) {
+				_, err := w.Write(part)
+				errs = append(errs, err)
+			}
+			w.flush()
+			written <- errors.Join(errs...)
+		}()
+		for i, want := range lines {
+			_, got, err := client.Read(t.Context())
+			require.NoError(t, err)
+			require.True(t, want == string(got), "line %d in steps of %d", i, step)
+		}
+		require.NoError(t, <-written)
+	}
+}
+
+func TestSocketWriter_AnswersAPingWithinALongLine(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	w, client := socketPair(t)
+	begun, written := make(chan struct{}), make(chan error, 1)
+	go func() {
+		_, err := w.Write([]byte(strings.Repeat("x", 2*maxFrame)))
+		<-begun
+		err = errors.Join(err, client.Ping(ctx))
+		w.flush()
+		written <- err
+	}()
+	_, message, err := client.Reader(ctx)
+	close(begun)
+	require.NoError(t, err, "the message begins before the line ends")
+	n, err := io.Copy(io.Discard, message)
+	require.NoError(t, errors.Join(err, <-written))
+	require.EqualValues(t, 2*maxFrame, n)
 }
