@@ -26,7 +26,7 @@ type Options struct {
 	// Endpoints are the addresses of the members as host:port. There must be at least one.
 	Endpoints []string
 	// Unverified has further endpoints. Each gets clients only after its function has returned nil. Until then, the
-	// function is called every RetryDelay.
+	// function is called every RetryDelay, and for each client that reaches no other endpoint. The calls may be concurrent.
 	Unverified map[string]func(context.Context) error
 	// RetryDelay is the time between two attempts to reach an endpoint that is down.
 	RetryDelay time.Duration
@@ -209,11 +209,9 @@ func (g *Gateway) connect() net.Conn {
 	first := int(g.turn.Add(1) - 1)
 	var up, down []*endpoint
 	for _, e := range g.endpoints {
-		switch {
-		case e.unverified.Load(): // routineRetry verifies it
-		case e.down.Load():
+		if e.down.Load() {
 			down = append(down, e)
-		default:
+		} else {
 			up = append(up, e)
 		}
 	}

@@ -106,6 +106,16 @@ func TestGateway_TriesDeadEndpointsIfNoOtherIsLeft(t *testing.T) {
 	require.Equal(t, "a: hello\na: bye\n", ask(t, gateway))
 }
 
+func TestGateway_VerifiesAnEndpointAtOnceIfNoOtherIsLeft(t *testing.T) {
+	gateway := start(t, Options{Endpoints: []string{member.FreeAddress(t)}, RetryDelay: time.Hour, Unverified: map[string]func(context.Context) error{
+		greeter(t, "late", member.FreeAddress(t)).Addr().String():   func(context.Context) error { return nil },
+		greeter(t, "forged", member.FreeAddress(t)).Addr().String(): func(context.Context) error { return io.EOF },
+	}})
+	for range 3 {
+		require.Equal(t, "late: hello\nlate: bye\n", ask(t, gateway))
+	}
+}
+
 func TestGateway_BoundsItsConnections(t *testing.T) {
 	gateway := start(t, Options{Endpoints: []string{greeter(t, "a", "127.0.0.1:0").Addr().String()}, RetryDelay: time.Hour, Connections: 1})
 	first, err := net.Dial("tcp", gateway)
