@@ -29,8 +29,8 @@ const (
 	// uncompacted is the time without a compaction after which all keys are hashed. Otherwise the
 	// hashes of compactions are compared, which cost nothing extra.
 	uncompacted = 24 * time.Hour
-	// hashPause is the pause before a member that lags is asked again, and before another round.
-	hashPause = 200 * time.Millisecond
+	// askPause is the pause before another member is asked again, or an alarm is proposed again.
+	askPause = 200 * time.Millisecond
 )
 
 // ErrCorrupt is returned by Start if the keys of this member are not those of the others.
@@ -345,10 +345,10 @@ func (m *Member) askHash(ctx context.Context, own mvcc.Hash, one member.Member) 
 	return 0, false
 }
 
-// pause waits for hashPause. It returns false if ctx ends first.
+// pause waits for askPause. It returns false if ctx ends first.
 func pause(ctx context.Context) bool {
 	select {
-	case <-time.After(hashPause):
+	case <-time.After(askPause):
 		return true
 	case <-ctx.Done():
 		return false

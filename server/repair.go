@@ -129,7 +129,7 @@ func (m *Member) receiveState(ctx context.Context, client *peer.Client, url stri
 	if err != nil {
 		return nil, err
 	}
-	return at, errors.Join(m.state.Receive(at, content), content.Close())
+	return at, errors.Join(m.state.Data.ReceiveReplacement(at.GetIndex(), at.GetTerm(), content), content.Close())
 }
 
 // confirmRepair compares the hash of a repaired state with those of the other members. It fails if this member is

@@ -25,6 +25,12 @@ func (d *Data) Send() (store.Applied, io.ReadCloser, error) {
 	return store.Applied{}, nil, errors.Join(err, c.remove())
 }
 
+// ReceiveReplacement is Receive for Replace. It also makes a store if the one in force was received at the same entry:
+// a repair may be repeated before the cluster has logged another entry.
+func (d *Data) ReceiveReplacement(index, term uint64, r io.Reader) error {
+	return d.receiveBy(index, term, d.unpacker(r))
+}
+
 // Replace puts a store that was received at (index, term) in force, before raft is started on this
 // data. Afterwards the caller must close the data, and may open it again.
 //

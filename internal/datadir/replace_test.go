@@ -41,7 +41,7 @@ func TestReplace_KeepsResetsOrRefusesByTheLog(t *testing.T) {
 			require.NoError(t, errors.Join(d.Log.Append(b), d.Log.Sync()))
 			restart()
 
-			require.NoError(t, d.Receive(9, 3, bytes.NewReader(archive)))
+			require.NoError(t, d.ReceiveReplacement(9, 3, bytes.NewReader(archive)))
 			if err := d.Replace(9, 3); tc.wantApplied == 0 {
 				require.ErrorContains(t, err, "where it is committed")
 			} else {
@@ -53,4 +53,26 @@ func TestReplace_KeepsResetsOrRefusesByTheLog(t *testing.T) {
 			require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 		})
 	}
+}
+
+// A member that is killed after a repair still has the alarm. Its next start receives the same state.
+func TestReplace_CanBeRepeatedAtTheSameEntry(t *testing.T) {
+	from := openMember(t, disk.New(), 1)
+	archive := archiveOf(t, from)
+	require.NoError(t, errors.Join(from.Log.Close(), from.Close()))
+	fs := disk.New()
+	d := openMember(t, fs, 2)
+	restart := func() {
+		require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+		d = openMember(t, fs, 2)
+		require.EqualValues(t, 9, d.Applied.Index)
+	}
+	for range 3 {
+		require.NoError(t, d.ReceiveReplacement(9, 3, bytes.NewReader(archive)))
+		require.NoError(t, d.Replace(9, 3))
+		restart()
+		require.Error(t, d.ReceiveReplacement(9, 3, bytes.NewReader(archive[:len(archive)/2])))
+		restart() // the failed transfer has not touched the store in force
+	}
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }

@@ -163,15 +163,20 @@ const mostReceived = 2
 // store is already waiting, or if mostReceived stores are waiting. If the store is already in force, Receive reads
 // the archive and does nothing else.
 func (d *Data) Receive(index, term uint64, r io.Reader) error {
-	return d.receiveBy(index, term, r, func(dir string) error {
+	return d.receiveUnlessInForce(index, term, r, d.unpacker(r))
+}
+
+// unpacker returns a function that makes a store from the archive in r.
+func (d *Data) unpacker(r io.Reader) func(dir string) error {
+	return func(dir string) error {
 		return unpack(d.directory.fs, dir, r, d.options.RoomToReceive, d.options.Pace())
-	})
+	}
 }
 
 // ReceiveDatabase does the same as Receive for a state in another format. It saves the data in
 // a file, and calls fill to write the state from the file into an empty store.
 func (d *Data) ReceiveDatabase(index, term uint64, r io.Reader, fill func(path string, to *store.Store) error) error {
-	return d.receiveBy(index, term, r, func(dir string) error {
+	return d.receiveUnlessInForce(index, term, r, func(dir string) error {
 		path := dir + ".db"
 		bytes, err := d.save(path, r)
 		if err == nil && d.options.Room != nil { // the store needs space in addition to the file
@@ -226,27 +231,43 @@ func (d *Data) fill(dir string, write func(*store.Store) error) error {
 	return errors.Join(err, s.Close())
 }
 
-func (d *Data) receiveBy(index, term uint64, r io.Reader, make func(dir string) error) error {
+// receivedPrefix returns the beginning of the name of each store that is received at (index, term).
+func receivedPrefix(index, term uint64) string {
+	return fmt.Sprintf("%s%d-%d-", storePrefix, term, index)
+}
+
+// receiveUnlessInForce calls receiveBy. If the store in force was received at (index, term), it only reads r to its end.
+func (d *Data) receiveUnlessInForce(index, term uint64, r io.Reader, make func(dir string) error) error {
+	current, err := d.directory.store()
+	if err != nil {
+		return err
+	}
+	if strings.HasPrefix(current, d.directory.file(receivedPrefix(index, term))) {
+		// The snapshot is already installed, but this member crashed before it answered. Raft answers the sender when
+		// it gets the snapshot's message.
+		_, err := io.Copy(io.Discard, r)
+		return err
+	}
+	return d.receiveBy(index, term, make)
+}
+
+// receiveBy calls make to write a store into a new directory, and keeps that store for Take or Drop.
+func (d *Data) receiveBy(index, term uint64, make func(dir string) error) error {
 	s := &d.snapshots
 	if !s.receiving.CompareAndSwap(false, true) {
 		return errors.New("datadir: another snapshot is being received")
 	}
 	defer s.receiving.Store(false)
 	in := &received{index: index, term: term}
-	state := fmt.Sprintf("%s%d-%d-", storePrefix, term, index)
 	current, err := d.directory.store()
 	if err != nil {
 		return err
 	}
-	if strings.HasPrefix(current, d.directory.file(state)) {
-		// The snapshot is already installed, but this member crashed before it answered. Raft answers the sender when
-		// it gets the snapshot's message.
-		_, err := io.Copy(io.Discard, r)
-		return err
-	}
 	s.mu.Lock()
-	s.mu.made++
-	in.name = fmt.Sprintf("%s%d", state, s.mu.made) // a name that no other store has
+	for in.name == "" || d.directory.file(in.name) == current { // the count begins anew in each process
+		s.mu.made++
+		in.name = fmt.Sprintf("%s%d", receivedPrefix(index, term), s.mu.made)
+	}
 	waiting := len(s.mu.received)
 	there := slices.ContainsFunc(s.mu.received, in.same)
 	s.mu.Unlock()
