@@ -20,6 +20,8 @@ type garbage struct {
 	replacedTotal, tombstoneTotal int64
 	// compactions has the compactions that are not swept yet.
 	compactions []compaction
+	// written is the number of new versions since the last slice of a sweep.
+	written int
 }
 
 // replaced is a version that has replaced another one. total is a running sum: the size of the records
@@ -48,6 +50,7 @@ func recordBytes(key string, v *version) int64 {
 // push records the garbage that v causes by replacing old. Versions arrive in the order of
 // their revisions.
 func (g *garbage) push(key string, v, old *version) {
+	g.written++
 	if old != nil {
 		g.pushReplaced(v, replacedBytes(key, old))
 	}
@@ -178,6 +181,11 @@ func (u *Update) Sweep(b *store.Batch, n int) (more bool, err error) {
 	return more, nil
 }
 
+// sweepLeaves is how many leaves a slice of a sweep may copy to remove deleted keys, if nothing was written since the
+// slice before. A copy allocates kilobytes, and a garbage collection makes the goroutine work for each byte. Each new
+// version allows two more copies, so that the sweep keeps up with the deletions of a busy member.
+const sweepLeaves = 16
+
 // sweepTo deletes up to n versions that are due at revision, and reports whether more can be
 // deleted now.
 func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
@@ -198,12 +206,14 @@ func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
 			u.swept.Records++
 		}
 	}
-	for ; n > 0 && !g.tombstones.empty() && g.tombstones.front().version.main < c; n-- {
+	leaves := sweepLeaves + 2*min(g.written, n)
+	g.written = 0
+	for ; n > 0 && leaves > 0 && !g.tombstones.empty() && g.tombstones.front().version.main < c; n-- {
 		t := g.tombstones.pop()
 		b.DeleteRecord(t.version.revision(), true, fieldSize(len(t.key)))
 		u.swept.Records++
-		if u.keyspace.writer.get(t.key) == t.version {
-			u.keyspace.writer.remove(t.key)
+		if u.keyspace.writer.get(t.key) == t.version && u.keyspace.writer.remove(t.key) {
+			leaves--
 		}
 	}
 	return g.due(c)

@@ -187,3 +187,54 @@ func TestHash_SkipsAGapOfRevisions(t *testing.T) {
 	}
 	require.Equal(t, 3, versions)
 }
+
+func TestSweep_CopiesFewLeavesAtATime(t *testing.T) {
+	const deleted, slice = 700, 500
+	for name, tc := range map[string]struct{ distance, puts, want int }{
+		"scattered keys":                {distance: fanout, want: sweepLeaves},
+		"scattered keys beside writes":  {distance: fanout, puts: 100, want: sweepLeaves + 200},
+		"scattered keys at a full load": {distance: fanout, puts: 1000, want: slice},
+		"neighbours":                    {distance: 1, want: slice},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := open(t, disk.New())
+			defer s.Close()
+			u, err := Load(s, 1, 1<<20)
+			require.NoError(t, err)
+			u.SkipHashes()
+			key := func(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
+			sweep := func(n int) int {
+				b, before := s.NewBatch(), u.Swept().Records
+				_, err := u.Sweep(b, n)
+				require.NoError(t, err)
+				require.NoError(t, b.Commit())
+				return int(u.Swept().Records - before)
+			}
+			for i := range deleted * tc.distance {
+				u.Put(key(i), nil, 0)
+			}
+			u.End()
+			for i := range deleted {
+				_, _, err := u.DeleteRange(key(i*tc.distance), nil, nil)
+				require.NoError(t, err)
+			}
+			u.End()
+			u.Put([]byte("other"), nil, 0)
+			u.End()
+			require.NoError(t, u.Compact(u.Revision()))
+			commit(t, s, u)
+			require.Equal(t, deleted, sweep(deleted), "the versions before the tombstones")
+
+			for range tc.puts {
+				u.Put([]byte("other"), nil, 0)
+				u.End()
+			}
+			commit(t, s, u)
+			require.Equal(t, tc.want, sweep(slice))
+			for u.SweepDue() {
+				require.Positive(t, sweep(slice))
+			}
+			require.EqualValues(t, 2*deleted, u.Swept().Records)
+		})
+	}
+}

@@ -253,28 +253,30 @@ func (w *writer) split(n *node, atEnd bool) *node {
 	return right
 }
 
-// remove takes a dead key out of the tree.
-func (w *writer) remove(key string) {
+// remove takes a dead key out of the tree. It reports whether the keys of the leaf had to be copied.
+func (w *writer) remove(key string) (copied bool) {
 	w.root = w.own(w.root)
-	w.removeFrom(w.root, key)
+	copied = w.removeFrom(w.root, key)
 	for len(w.root.kids) == 1 {
 		w.root = w.own(w.root.kids[0])
 	}
+	return copied
 }
 
 // removeFrom removes a key below n, which belongs to the writer. An empty child is removed, which may leave n empty; the root
 // has at least two children. A child is merged into its left neighbour if together they fill at most half a node.
-func (w *writer) removeFrom(n *node, key string) {
+func (w *writer) removeFrom(n *node, key string) (copied bool) {
 	if n.leaf() {
 		if _, ok := n.find(key); ok {
+			copied = n.keys.shared
 			n.removeKey(n.rank(key))
 		}
-		return
+		return copied
 	}
 	i := n.child(key)
 	n.kids[i] = w.own(n.kids[i])
 	kid := n.kids[i]
-	w.removeFrom(kid, key)
+	copied = w.removeFrom(kid, key)
 	switch {
 	case kid.keys.len() == 0:
 		n.drop(i)
@@ -283,6 +285,7 @@ func (w *writer) removeFrom(n *node, key string) {
 		n.kids[i-1].merge(kid, n.keys.at(i))
 		n.drop(i)
 	}
+	return copied
 }
 
 // merge appends the keys and children of the right neighbour to n. bound is the neighbour's bound in the

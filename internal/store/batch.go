@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -16,11 +17,14 @@ type Batch struct {
 	store   *Store
 	batch   *pebble.Batch
 	records []segment.Record
-	dropped []segment.Dropped
-	bytes   int    // total size of the values in records
-	scratch []byte // encoding buffer of SetApplied
+	dropped *[]segment.Dropped // from droppedLists; nil without deleted records
+	bytes   int                // total size of the values in records
+	scratch []byte             // encoding buffer of SetApplied
 	err     error
 }
+
+// droppedLists has empty lists for Batch.dropped. A compaction deletes its records in thousands of batches.
+var droppedLists = sync.Pool{New: func() any { return new([]segment.Dropped) }}
 
 // NewBatch returns an empty batch.
 func (s *Store) NewBatch() *Batch { return &Batch{store: s, batch: s.db.NewBatch()} }
@@ -50,7 +54,10 @@ func (b *Batch) DeleteRecord(r Revision, tombstone bool, bytes int) {
 		b.fail(b.batch.Delete(appendRecordKey(key[:0], r, tombstone), nil))
 	}
 	b.fail(b.batch.Delete(appendEntryKey(key[:0], r, tombstone), nil))
-	b.dropped = append(b.dropped, segment.Dropped{Revision: r, Bytes: bytes})
+	if b.dropped == nil {
+		b.dropped = droppedLists.Get().(*[]segment.Dropped)
+	}
+	*b.dropped = append(*b.dropped, segment.Dropped{Revision: r, Bytes: bytes})
 }
 
 // Set writes a record of a space.
@@ -102,7 +109,9 @@ func (b *Batch) Commit() error {
 	if err := b.write(); err != nil {
 		return err
 	}
-	b.store.drop(b.dropped)
+	if b.dropped != nil {
+		b.store.drop(*b.dropped)
+	}
 	return b.store.committed(size)
 }
 
@@ -141,6 +150,11 @@ func (b *Batch) applyNow() error {
 
 // Discard releases the batch. Uncommitted changes are dropped.
 func (b *Batch) Discard() {
+	if b.dropped != nil {
+		*b.dropped = (*b.dropped)[:0]
+		droppedLists.Put(b.dropped)
+		b.dropped = nil
+	}
 	if b.batch != nil {
 		_ = b.batch.Close()
 		b.batch = nil

@@ -139,10 +139,8 @@ func (s *Store) append(records []segment.Record) error {
 
 // drop counts the records that a batch has deleted as garbage.
 func (s *Store) drop(records []segment.Dropped) {
-	if len(records) > 0 {
-		s.records.Drop(records)
-		s.tidying.due.Store(true)
-	}
+	s.records.Drop(records)
+	s.tidying.due.Store(true)
 }
 
 // Reclaim makes the store free the space of deleted records, in the background. A compaction of the key history
