@@ -3,7 +3,11 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"etcd.alt/internal/wal"
 )
@@ -39,6 +43,9 @@ func (d *directory) moveReleased() error {
 	}
 	if err := d.refuseTwice(&old, name); err != nil {
 		return err
+	}
+	if d.isRelativeLink(old.file(name)) {
+		return fmt.Errorf("--data-dir %s: %s is a relative symbolic link, and cannot be moved to %s/: make its target absolute", d.path, old.file(name), homeDir)
 	}
 	// If the record of a bootstrap remained, the next start would delete a log that is in force.
 	if err := old.clearBootstrap(); err != nil {
@@ -112,17 +119,23 @@ func (d *directory) moveLog(old *directory) error {
 	if there, err := wal.Exists(d.fs, from); err != nil || !there || !d.inside {
 		return wrap(err)
 	}
-	err := d.move(from, to)
-	if err == nil {
-		var whole bool
-		if whole, err = wal.Exists(d.fs, to); err == nil && !whole {
-			err = errors.Join(fmt.Errorf("%s is a relative link", from), d.move(to, from))
-		}
+	if d.isRelativeLink(from) {
+		return d.stayReleased(old)
 	}
+	err := d.move(from, to)
 	if there, _ := wal.Exists(d.fs, from); err != nil && !there {
 		return fmt.Errorf("--data-dir %s: the log of a released version could not be moved: %w", d.path, err)
 	}
 	return d.stayReleased(old)
+}
+
+// isRelativeLink reports whether path is a symbolic link with a relative target.
+func (d *directory) isRelativeLink(path string) bool {
+	if vfs.Root(d.fs) != vfs.Default {
+		return false
+	}
+	target, err := os.Readlink(path)
+	return err == nil && !filepath.IsAbs(target)
 }
 
 // stayReleased keeps a log that could not be moved in its old place.
