@@ -1,9 +1,12 @@
 package rpc
 
 import (
+	"io"
+	"net/http"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"golang.org/x/net/http2"
 )
 
@@ -82,5 +85,23 @@ func TestBucket_FillsWithTime(t *testing.T) {
 				t.Errorf("rate %d: take %d was refused", rate, i+1)
 			}
 		}
+	}
+}
+
+// A reset drops the body. The gateway would run an empty body as an empty request.
+func TestWeb_TheBodyOfAResetRequestIsNotEmpty(t *testing.T) {
+	const n = 50
+	empty := make(chan bool, n)
+	p := rawDial(t, localDoor(t, func(_ http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		empty <- err == nil && len(body) == 0
+	}))
+	for i := range uint32(n) {
+		id := 2*i + 1
+		p.request(id, ":path", "/grant")
+		p.data(id, []byte(`{"TTL":600}`), true)
+		require.NoError(t, p.fr.WriteRSTStream(id, http2.ErrCodeCancel))
+		p.push()
+		require.False(t, <-empty)
 	}
 }

@@ -268,7 +268,7 @@ func (w *webServer) request(call *Call, u *url.URL) *http.Request {
 		r.Header.Set("Cookie", strings.Join(cookies, "; "))
 	}
 	c.mu.Lock()
-	if call.inboxEnd != nil && len(call.inbox) == 0 {
+	if call.inboxEnd != nil && len(call.inbox) == 0 && !call.closed { // a closed call has lost its body
 		r.ContentLength, r.Body = 0, http.NoBody
 	}
 	c.mu.Unlock()
