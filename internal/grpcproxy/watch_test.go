@@ -3,8 +3,10 @@ package grpcproxy
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -329,6 +331,21 @@ func TestRelay_AMemberThatIsCutOff(t *testing.T) {
 		code, text := r.get(address, "/health")
 		require.Equal(t, http.StatusOK, code, text)
 	}
+}
+
+func TestMetrics_FailIfTheMemberStopsInTheMiddle(t *testing.T) {
+	dying := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "1000")
+		fmt.Fprintln(w, "etcd_server_has_leader 1")
+	}))
+	defer dying.Close()
+	_, address := startProxy(t, dying.Listener.Addr().String())
+	res, err := http.Get("http://" + address + "/metrics")
+	if err == nil {
+		defer res.Body.Close()
+		_, err = io.ReadAll(res.Body)
+	}
+	require.Error(t, err)
 }
 
 func TestMetrics_ComeFromAMemberThatAnswers(t *testing.T) {

@@ -139,6 +139,7 @@ func (p *Proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(res.StatusCode)
 		if _, err := io.Copy(w, res.Body); err != nil {
 			p.logger.Debug("failed to pass on the metrics of a member", zap.String("endpoint", e.address), zap.Error(err))
+			panic(http.ErrAbortHandler) // otherwise the client takes the part for the whole
 		}
 		return
 	}
