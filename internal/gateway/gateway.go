@@ -204,18 +204,21 @@ func pass(to, from net.Conn) {
 }
 
 // connect returns a connection to the next endpoint that is up. If none can be reached, it tries the endpoints that
-// were down before. It dials no endpoint twice, and returns nil if all fail.
+// were down before, and then the unverified ones. It dials no endpoint twice, and returns nil if all fail.
 func (g *Gateway) connect() net.Conn {
 	first := int(g.turn.Add(1) - 1)
-	var up, down []*endpoint
+	var up, down, unverified []*endpoint
 	for _, e := range g.endpoints {
-		if e.down.Load() {
+		switch {
+		case e.unverified.Load():
+			unverified = append(unverified, e)
+		case e.down.Load():
 			down = append(down, e)
-		} else {
+		default:
 			up = append(up, e)
 		}
 	}
-	for _, list := range [][]*endpoint{up, down} {
+	for _, list := range [][]*endpoint{up, down, unverified} {
 		for i := range list {
 			if c := g.dial(list[(first+i)%len(list)]); c != nil {
 				return c
