@@ -90,7 +90,7 @@ func (m *Member) fetchState(ctx context.Context) error {
 	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: d.Identity.ClusterID, LocalAddr: m.dialFrom()})
 	defer client.Close()
 	for until := time.Now().Add(repairTimeout); ; {
-		why := []error{errors.New("no other member has sent its state")}
+		why := []error{errors.New("no other member has sent its state; if `etcdctl alarm list` no longer has the alarm, start without this flag")}
 		for _, one := range m.state.View().Members.Members {
 			if one.ID == d.Identity.MemberID {
 				continue
