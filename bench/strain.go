@@ -7,6 +7,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -43,11 +45,19 @@ func (b *suite) strain(ctx context.Context, s *server) []figure {
 	}
 	add(b.pages(ctx, s))
 	add(b.parallelLists(ctx, s))
+	releaseLists()
 	add(b.deaf(ctx, s))
 	p999, longest, err := b.probes(ctx, s)
 	add(p999, err)
 	add(longest, err)
 	return out
+}
+
+// releaseLists frees the replies of parallelLists, which take gigabytes. With clientGarbage, the heap of this process could
+// otherwise grow to 17 times their size before its next collection.
+func releaseLists() {
+	runtime.GC() // the pools of grpc-go keep their buffers for one collection
+	debug.FreeOSMemory()
 }
 
 // background makes calls at a fixed rate per second until it is stopped. It also stops after a
