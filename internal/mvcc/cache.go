@@ -95,6 +95,10 @@ func (c *cache) put(v *version, kv []byte) {
 // mostShrink is the number of bytes by which one call of admit reduces a cache that exceeds its budget.
 const mostShrink = 64 << 10
 
+// mostSpared is how many used values one call of admit keeps for another round. After a list of all keys, every value is used, and
+// one put would walk the whole cache.
+const mostSpared = 64
+
 // admit counts the cached value of v, and evicts others if the budget is exceeded. It is called
 // once for each time that the value is set.
 func (c *cache) admit(v *version) {
@@ -105,10 +109,11 @@ func (c *cache) admit(v *version) {
 	limit := max(c.budget.Load(), c.mu.bytes-mostShrink)
 	c.mu.bytes += int64(len(x.kv)) + valueOverhead
 	c.push(v)
-	for c.mu.bytes > limit {
+	for spared := 0; c.mu.bytes > limit; {
 		old := c.pop()
 		y := old.cached.Load()
-		if y.used.Swap(false) {
+		if spared < mostSpared && y.used.Swap(false) {
+			spared++
 			c.push(old)
 			continue
 		}

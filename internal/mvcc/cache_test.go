@@ -29,6 +29,22 @@ func TestCache_KeepsUsedValuesWithinItsBudget(t *testing.T) {
 	require.Nil(t, c.get(cold), "larger than the whole budget")
 }
 
+func TestCache_VisitsFewValuesForANewOne(t *testing.T) {
+	versions := make([]version, 1000)
+	c := newCache(int64(len(versions)) * (1 + valueOverhead))
+	for i := range versions {
+		c.put(&versions[i], []byte{1})
+		c.get(&versions[i])
+	}
+	newest := &version{}
+	c.put(newest, []byte{1})
+	require.NotNil(t, c.get(newest))
+	require.Equal(t, c.budget.Load(), c.bytes())
+	for i := mostSpared + 1; i < len(versions); i++ {
+		require.True(t, versions[i].cached.Load().used.Load(), "value %d was visited", i)
+	}
+}
+
 func TestCache_ConcurrentUse(t *testing.T) {
 	c := newCache(64 << 10)
 	versions := make([]*version, 2000)
