@@ -6,7 +6,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// sweepVersions limits the versions that one Sweep processes. This is about a millisecond of work, during which no
+// sweepVersions is how many versions one Sweep usually processes. This is about a millisecond of work, during which no
 // entry can be applied.
 const sweepVersions = 500
 

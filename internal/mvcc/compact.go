@@ -151,7 +151,7 @@ func (u *Update) expectHashes(t tree) {
 	u.written.forget(u.compacted)
 }
 
-// Sweep processes up to n versions of the garbage of compactions. It hashes them for Hash,
+// Sweep processes up to n versions of the garbage of compactions, or more if writes outrun it. It hashes them for Hash,
 // removes them from the index, and deletes their records through b, which the caller commits.
 // It reports whether there is more to do now. Everything up to the compaction must be
 // published. Versions that a pinned reader or a detached hash needs are left for later. An error is a
@@ -181,12 +181,29 @@ func (u *Update) Sweep(b *store.Batch, n int) (more bool, err error) {
 	return more, nil
 }
 
-// sweepLeaves is how many leaves a slice of a sweep may copy to remove deleted keys, if nothing was written since the
-// slice before. A copy allocates kilobytes, and a garbage collection makes the goroutine work for each byte. Each new
-// version allows two more copies, so that the sweep keeps up with the deletions of a busy member.
-const sweepLeaves = 16
+// Bounds of a slice of a sweep.
+const (
+	// sweepLeaves is how many leaves a slice may copy to remove deleted keys, if nothing is written. A copy allocates
+	// kilobytes, and a garbage collection makes the goroutine work for each byte.
+	sweepLeaves = 16
+	// mostGrowth limits the writes that make a slice larger, as a multiple of its usual size.
+	mostGrowth = 8
+)
 
-// sweepTo deletes up to n versions that are due at revision, and reports whether more can be
+// nextSlice returns how many versions the next slice may delete, and how many leaves it may copy. n is the usual number of
+// versions. A busy member sweeps one slice for each batch. So if a later compaction is waiting, the slice grows by twice
+// the garbage that the batch may have made.
+func (g *garbage) nextSlice(n int) (versions, leaves int) {
+	written := g.written
+	g.written = 0
+	if len(g.compactions) == 1 {
+		return n, sweepLeaves + written/4
+	}
+	extra := 2 * min(written, mostGrowth*n)
+	return n + extra, sweepLeaves + extra
+}
+
+// sweepTo deletes a slice of the versions that are due at revision, and reports whether more can be
 // deleted now.
 func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
 	c, g := u.keyspace.pins.below(revision), &u.garbage
@@ -198,6 +215,7 @@ func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
 	u.keyspace.sweeping.Store(max(c, u.keyspace.sweeping.Load()))
 	// A concurrent pin either has read the new value of sweeping, or is found here.
 	c = u.keyspace.pins.below(c)
+	n, leaves := g.nextSlice(n)
 	for ; n > 0 && !g.replaced.empty() && g.replaced.front().version.main <= c; n-- {
 		v := g.replaced.pop().version
 		// The record of a tombstone is deleted by the next loop.
@@ -206,8 +224,6 @@ func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
 			u.swept.Records++
 		}
 	}
-	leaves := sweepLeaves + 2*min(g.written, n)
-	g.written = 0
 	for ; n > 0 && leaves > 0 && !g.tombstones.empty() && g.tombstones.front().version.main < c; n-- {
 		t := g.tombstones.pop()
 		b.DeleteRecord(t.version.revision(), true, fieldSize(len(t.key)))

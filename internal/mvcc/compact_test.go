@@ -192,8 +192,8 @@ func TestSweep_CopiesFewLeavesAtATime(t *testing.T) {
 	const deleted, slice = 700, 500
 	for name, tc := range map[string]struct{ distance, puts, want int }{
 		"scattered keys":                {distance: fanout, want: sweepLeaves},
-		"scattered keys beside writes":  {distance: fanout, puts: 100, want: sweepLeaves + 200},
-		"scattered keys at a full load": {distance: fanout, puts: 1000, want: slice},
+		"scattered keys beside writes":  {distance: fanout, puts: 100, want: sweepLeaves + 25},
+		"scattered keys at a full load": {distance: fanout, puts: 2000, want: slice},
 		"neighbours":                    {distance: 1, want: slice},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -236,5 +236,42 @@ func TestSweep_CopiesFewLeavesAtATime(t *testing.T) {
 			}
 			require.EqualValues(t, 2*deleted, u.Swept().Records)
 		})
+	}
+}
+
+// A saturated member sweeps one slice for each batch.
+func TestSweep_KeepsUpWithLargeBatches(t *testing.T) {
+	const slice, batch, batchesPerCompaction = 50, 200, 5
+	for _, deletes := range []bool{false, true} {
+		s := open(t, disk.New())
+		defer s.Close()
+		u, err := Load(s, 1, 1<<20)
+		require.NoError(t, err)
+		u.SkipHashes()
+		for i := range batch * fanout { // the keys of a batch lie in different leaves
+			u.Put(fmt.Appendf(nil, "%06d", i), nil, 0)
+		}
+		u.End()
+		for round := range 20 * batchesPerCompaction {
+			for i := range batch {
+				key := fmt.Appendf(nil, "%06d", i*fanout)
+				if deletes {
+					_, _, err := u.DeleteRange(fmt.Appendf(nil, "%s/%d", key, round-1), nil, nil)
+					require.NoError(t, err)
+					key = fmt.Appendf(key, "/%d", round)
+				}
+				u.Put(key, nil, 0)
+				u.End()
+			}
+			if round%batchesPerCompaction == 0 {
+				require.NoError(t, u.Compact(u.Revision()))
+			}
+			commit(t, s, u)
+			b := s.NewBatch()
+			_, err := u.Sweep(b, slice)
+			require.NoError(t, err)
+			require.NoError(t, b.Commit())
+			require.LessOrEqual(t, len(u.garbage.compactions), hashedCompactions, "round %d, deletes %v", round, deletes)
+		}
 	}
 }
