@@ -71,8 +71,12 @@ func (b *suite) backupTurns(ctx context.Context) (values [][5]float64, err error
 }
 
 func (b *suite) backup(ctx context.Context, s *server) (values [5]float64, err error) {
-	tools, file, data := filepath.Dir(b.ourBinary), filepath.Join(b.dir, "saved.db"), filepath.Join(b.dir, "restored")
-	defer func() { err = errors.Join(err, os.RemoveAll(file), os.RemoveAll(data)) }()
+	// The files stay until the server is closed. Their deletion would delay the syncs in the quiet seconds of the next turn.
+	dir, err := os.MkdirTemp(s.dir, "backup-")
+	if err != nil {
+		return values, err
+	}
+	tools, file, data := filepath.Dir(b.ourBinary), filepath.Join(dir, "saved.db"), filepath.Join(dir, "restored")
 	before, err := b.pacedPuts(ctx, s, func(since time.Duration) bool { return since > b.settle/5 })
 	if err != nil {
 		return values, err
