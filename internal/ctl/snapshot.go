@@ -181,13 +181,16 @@ type steadyFile struct {
 	written, begun int64
 }
 
-const writebackStep = 1 << 20
+// writebackStep is small, because a sync of the member waits for the step that the disk is writing. It is a multiple of
+// the page size: a partial page would be written twice.
+const writebackStep = 128 << 10
 
 func (f *steadyFile) Write(b []byte) (int, error) {
 	n, err := f.File.Write(b)
-	if f.written += int64(n); f.written-f.begun >= writebackStep {
-		startWriteback(f.File, f.begun, f.written-f.begun)
-		f.begun = f.written
+	f.written += int64(n)
+	if whole := f.written - f.written%writebackStep; whole > f.begun {
+		startWriteback(f.File, f.begun, whole-f.begun)
+		f.begun = whole
 	}
 	return n, err
 }
