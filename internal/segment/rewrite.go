@@ -93,7 +93,7 @@ func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error
 	if err := l.sealSparse(); err != nil {
 		return false, err
 	}
-	urgent := l.o.LittleSpace != nil && l.o.LittleSpace()
+	urgent := l.littleSpace()
 	return l.rewrite(needed, rest, func(parts []part) (window, bool) {
 		room := l.Room()
 		if urgent && l.pinned() {
@@ -104,7 +104,11 @@ func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error
 }
 
 // pinned reports whether a reader keeps replaced segments, or Options.Shared holds. A rewrite could then use up the free space.
-func (l *Log) pinned() bool { return l.waste.inUse.Load() > 0 || l.o.Shared != nil && l.o.Shared() }
+func (l *Log) pinned() bool { return l.waste.inUse.Load() > 0 || l.shared() }
+
+func (l *Log) shared() bool { return l.o.Shared != nil && l.o.Shared() }
+
+func (l *Log) littleSpace() bool { return l.o.LittleSpace != nil && l.o.LittleSpace() }
 
 // sealSparse seals the newest segment if most of it is garbage, and the disk is so full that this garbage matters. On a
 // small disk, that segment may never be filled.
@@ -130,27 +134,6 @@ func (l *Log) Room() int64 {
 		return math.MaxInt64 // the file system does not report it
 	}
 	return int64(u.AvailBytes / 8 * 7)
-}
-
-// RewriteAll replaces each segment that has garbage, one after the other. room is called before each, with the bytes that the new segment
-// may take. If room returns an error, RewriteAll returns it.
-func (l *Log) RewriteAll(needed func(from, to int64, fn func(Revision) error) error, room func(bytes int64) error) error {
-	for next := int64(0); ; {
-		var refused error
-		worked, err := l.rewrite(needed, nil, func(parts []part) (w window, ok bool) {
-			for i := range parts {
-				if p := &parts[i]; p.from >= next && p.live.Load() < p.end-headerBytes {
-					next = p.from + 1
-					refused = room(p.end + entryBytes*(p.end/blockBytes+1) + footerBytes)
-					return window{first: i, count: 1}, refused == nil
-				}
-			}
-			return w, false
-		})
-		if err = errors.Join(refused, err); err != nil || !worked {
-			return err
-		}
-	}
 }
 
 // rewrite replaces the segments that pick has chosen among those that are sealed.

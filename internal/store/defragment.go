@@ -11,7 +11,7 @@ import (
 // defragmentPart is about how many bytes of tables Defragment rewrites at a time.
 const defragmentPart = 64 << 20
 
-// Defragment rewrites the tables of the store, to free the space of deleted records. It works in parts, so that the
+// Defragment rewrites the segments and tables, to free the space of deleted records. It works in parts, so that the
 // engine can run its own compactions in between; without them, the engine would stall writes. The callback room, if
 // set, is called before each part with the extra bytes that the part may need until its old tables are deleted. If
 // room returns an error, the defragmentation ends.
@@ -24,6 +24,9 @@ func (s *Store) defragment(ctx context.Context, partBytes int64, room func(bytes
 		return err
 	}
 	defer s.users.leave()
+	if err := s.defragmentRecords(ctx, room); err != nil { // first, because it needs less room and frees more
+		return err
+	}
 	if err := s.Flush(); err != nil { // a deletion that is not in a table frees nothing
 		return err
 	}
@@ -44,9 +47,6 @@ func (s *Store) defragment(ctx context.Context, partBytes int64, room func(bytes
 			return fmt.Errorf("store: defragment: %w", err)
 		}
 		start = append(p.end, 0)
-	}
-	if err := s.defragmentRecords(ctx, room); err != nil {
-		return err
 	}
 	return s.alive()
 }

@@ -68,7 +68,8 @@ func TestDefragment_GivesSpaceBackWhileWritesGoOn(t *testing.T) {
 	}
 	release()
 	require.NoError(t, <-ended)
-	require.Greater(t, asked, int64(3900*1000))
+	require.Greater(t, asked, int64(100*1000), "room for the needed records")
+	require.Less(t, asked, int64(1000*1000), "no room for garbage")
 	written := last.Main - 3900
 	require.Eventually(t, func() bool { // the engine deletes files in its own time
 		after, err := s.DiskBytes()

@@ -232,6 +232,9 @@ func (s *Store) adoptAll(ctx context.Context, rest func()) error {
 
 // defragmentRecords rewrites each segment that has garbage.
 func (s *Store) defragmentRecords(ctx context.Context, room func(bytes int64) error) error {
+	if err := s.Flush(); err != nil { // the newest records are only in memory
+		return err
+	}
 	var refused error // the error of room
 	err := errors.Join(s.adoptAll(ctx, nil), s.records.Seal())
 	needed := func(from, to int64, fn func(Revision) error) error {
