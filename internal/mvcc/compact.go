@@ -20,7 +20,7 @@ type garbage struct {
 	replacedTotal, tombstoneTotal int64
 	// compactions has the compactions that are not swept yet.
 	compactions []compaction
-	// written is the number of new versions since the last slice of a sweep.
+	// written is the number of new versions since the last slice of a sweep, or since a slice became possible.
 	written int
 }
 
@@ -122,6 +122,9 @@ func (u *Update) Compact(revision int64) error {
 		return errs.FutureRev
 	}
 	g := &u.garbage
+	if len(g.compactions) == 0 {
+		g.written = 0
+	}
 	g.compactions = append(g.compactions, compaction{
 		revision: revision,
 		before:   u.compacted,
@@ -171,6 +174,7 @@ func (u *Update) Sweep(b *store.Batch, n int) (more bool, err error) {
 		}
 		u.keyspace.hashes.keep(front.hashing.result())
 		front.hashed, front.hashing, front.detached = false, nil, nil
+		g.written = 0
 	}
 	more = u.sweepTo(front.revision, b, n)
 	if !g.due(front.revision) {
@@ -208,6 +212,7 @@ func (g *garbage) nextSlice(n int) (versions, leaves int) {
 func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
 	c, g := u.keyspace.pins.below(revision), &u.garbage
 	if !g.due(c) {
+		g.written = 0
 		return false
 	}
 	// sweeping never decreases, although a later pin may be lower: swept versions are missing for new

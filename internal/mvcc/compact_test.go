@@ -275,3 +275,24 @@ func TestSweep_KeepsUpWithLargeBatches(t *testing.T) {
 		}
 	}
 }
+
+func TestSweep_DoesNotGrowByEarlierWrites(t *testing.T) {
+	const slice = 50
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	u.SkipHashes()
+	for range 20 * slice {
+		u.Put([]byte("key"), nil, 0)
+		u.End()
+	}
+	require.NoError(t, u.Compact(u.Revision()-1))
+	require.NoError(t, u.Compact(u.Revision()))
+	commit(t, s, u)
+	b := s.NewBatch()
+	defer b.Discard()
+	_, err = u.Sweep(b, slice)
+	require.NoError(t, err)
+	require.EqualValues(t, slice, u.Swept().Records)
+}
