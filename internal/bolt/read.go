@@ -1,6 +1,7 @@
 package bolt
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -93,7 +94,7 @@ func (f *File) ForEach(bucket string, fn func(key, value []byte) error) (found b
 	if root := order.Uint64(inside); root != 0 {
 		err = f.walk(root, each)
 	} else { // a small bucket is stored inline, in its parent's leaf
-		err = leaf(inside[bucketBytes:], each)
+		err = leaf(inside[bucketBytes:], ascending(each))
 	}
 	if err != nil {
 		return true, fmt.Errorf("bucket %q: %w", bucket, err)
@@ -108,7 +109,7 @@ type element struct {
 
 // walk calls fn with each element of the leaves below a page.
 func (f *File) walk(page uint64, fn func(element) error) error {
-	w := walk{file: f, fn: fn}
+	w := walk{file: f, fn: ascending(fn)}
 	return w.descend(page, 0)
 }
 
@@ -128,12 +129,15 @@ func (w *walk) descend(id uint64, depth int) error {
 	if int64(len(page)) == int64(w.file.meta.pageSize) { // larger ones are rare
 		w.bufs[depth] = page
 	}
-	w.pages++
+	w.pages += uint64(len(page)) / uint64(w.file.meta.pageSize)
+	count := int(order.Uint16(page[10:]))
 	switch flags := order.Uint16(page[8:]); {
 	case depth == maxDepth || w.pages > w.file.meta.pages:
-		return fmt.Errorf("page %d is damaged: it is part of a circle", id)
+		return fmt.Errorf("page %d is damaged: it is part of a circle, or overlaps others", id)
+	case count == 0 && (depth > 0 || flags&leafPage == 0):
+		return fmt.Errorf("page %d is damaged: it is empty", id)
 	case flags&leafPage != 0:
-		if err := leaf(page, w.fn); errors.Is(err, errPage) {
+		if err := leaf(page, w.fn); errors.Is(err, errPage) || errors.Is(err, errOrder) {
 			return fmt.Errorf("page %d %w", id, err)
 		} else if err != nil {
 			return err
@@ -142,7 +146,6 @@ func (w *walk) descend(id uint64, depth int) error {
 	case flags&branchPage == 0:
 		return fmt.Errorf("page %d is damaged: it is neither a leaf nor a branch", id)
 	}
-	count := int(order.Uint16(page[10:]))
 	if pageHeaderBytes+count*elementBytes > len(page) {
 		return fmt.Errorf("page %d %w", id, errPage)
 	}
@@ -185,7 +188,23 @@ func (f *File) page(id uint64, buf []byte) ([]byte, error) {
 	return whole, nil
 }
 
-var errPage = errors.New("is damaged: an element lies outside")
+var (
+	errPage  = errors.New("is damaged: an element lies outside")
+	errOrder = errors.New("is damaged: its keys are out of order")
+)
+
+// ascending returns fn with a check that each key is greater than the one before. Pages have no checksum, so the order is
+// the only sign of a branch that names a wrong page.
+func ascending(fn func(element) error) func(element) error {
+	var last []byte
+	return func(e element) error {
+		if bytes.Compare(e.key, last) <= 0 {
+			return errOrder
+		}
+		last = append(last[:0], e.key...)
+		return fn(e)
+	}
+}
 
 // leaf calls fn with each element of a leaf.
 func leaf(page []byte, fn func(element) error) error {
