@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"etcd.alt/internal/datadir"
+	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/wal"
 )
 
@@ -44,12 +45,37 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 		return err
 	}
 	t.log.Info("starting defragment", zap.Uint64("current-db-size-bytes", before))
+	if err := findGarbage(d); err != nil {
+		return err
+	}
 	if err := d.Store().Defragment(ctx, nil); err != nil {
 		return err
 	}
 	after, err := d.Store().DiskBytes()
 	t.log.Info("finished defragment", zap.Uint64("current-db-size-bytes", after))
 	return err
+}
+
+// sweepVersions is how many records findGarbage deletes in one batch.
+const sweepVersions = 10_000
+
+// findGarbage loads the keyspace, which tells the store the needed records. It then finishes an interrupted compaction.
+func findGarbage(d *datadir.Data) error {
+	keys, err := mvcc.Load(d.Store(), d.Applied.Revision, 0)
+	if err != nil {
+		return err
+	}
+	for keys.SweepDue() {
+		b := d.Store().NewBatch()
+		if _, err := keys.Sweep(b, sweepVersions); err != nil {
+			b.Discard()
+			return err
+		}
+		if err := b.Commit(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // openMember opens the data of a stopped member.

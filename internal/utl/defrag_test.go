@@ -1,0 +1,59 @@
+package utl
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/internal/datadir"
+	"etcd.alt/internal/mvcc"
+)
+
+// withKeys opens a data directory for the duration of use.
+func withKeys(t *testing.T, dir string, use func(*datadir.Data, *mvcc.Update)) {
+	t.Helper()
+	d, err := datadir.Open(datadir.Options{FS: vfs.Default, Path: dir})
+	require.NoError(t, err)
+	keys, err := mvcc.Load(d.Store(), d.Applied.Revision, 0)
+	require.NoError(t, err)
+	use(d, keys)
+	require.NoError(t, d.Log.Close())
+	require.NoError(t, d.Close())
+}
+
+func TestDefrag_FinishesACompactionAndKeepsFilesWithoutGarbage(t *testing.T) {
+	const valueBytes = 100_000
+	dir := filepath.Join(t.TempDir(), "data")
+	run(t, 0, "snapshot", "restore", snapshot(t), "--data-dir", dir)
+	withKeys(t, dir, func(d *datadir.Data, keys *mvcc.Update) {
+		for range 50 {
+			keys.Put([]byte("large"), make([]byte, valueBytes), 0)
+			keys.End()
+		}
+		require.NoError(t, keys.Compact(keys.Revision()))
+		b, applied := d.Store().NewBatch(), d.Applied
+		keys.Save(b)
+		applied.Revision = keys.Revision()
+		b.SetApplied(applied)
+		require.NoError(t, b.Commit())
+	})
+	defrag := func() (segments []string) {
+		run(t, 0, "defrag", "--data-dir", dir)
+		segments, err := filepath.Glob(filepath.Join(dir, "member", "*", "*.seg"))
+		require.NoError(t, err)
+		require.NotEmpty(t, segments)
+		return segments
+	}
+	first := defrag()
+	require.Equal(t, first, defrag())
+	withKeys(t, dir, func(d *datadir.Data, keys *mvcc.Update) {
+		size, err := d.Store().DiskBytes()
+		require.NoError(t, err)
+		require.Less(t, size, uint64(5*valueBytes))
+		record, err := keys.Get([]byte("large"))
+		require.NoError(t, err)
+		require.Greater(t, len(record), valueBytes)
+	})
+}
