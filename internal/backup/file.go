@@ -12,6 +12,7 @@ import (
 
 	"etcd.alt/api/mvccpb"
 	"etcd.alt/internal/bolt"
+	"etcd.alt/internal/member"
 )
 
 // ErrNoHash is returned by Verify for a file without a SHA-256 at its end. A copy of
@@ -109,6 +110,19 @@ func (f *File) AuthEnabled() (enabled bool, err error) {
 		return false, f.wrap(err)
 	}
 	return enabled, nil
+}
+
+// Alarms returns the alarms in the database.
+func (f *File) Alarms() (alarms []member.Alarm, err error) {
+	_, err = f.db.ForEach(alarmBucket, func(key, _ []byte) error {
+		a, err := parseAlarm(key)
+		alarms = append(alarms, a)
+		return err
+	})
+	if err != nil {
+		return nil, f.wrap(err)
+	}
+	return alarms, nil
 }
 
 // Bytes returns the size of the database.

@@ -239,12 +239,17 @@ func (r *restoring) lease(key, value []byte) error {
 }
 
 func (r *restoring) alarm(key, _ []byte) error {
+	a, err := parseAlarm(key)
+	r.members.Alarms = append(r.members.Alarms, a)
+	return err
+}
+
+func parseAlarm(key []byte) (member.Alarm, error) {
 	var a etcdserverpb.AlarmMember
 	if err := a.UnmarshalVT(key); err != nil {
-		return fmt.Errorf("alarm %x: %w", key, err)
+		return member.Alarm{}, fmt.Errorf("alarm %x: %w", key, err)
 	}
-	r.members.Alarms = append(r.members.Alarms, member.Alarm{MemberID: a.MemberID, Type: a.Alarm})
-	return nil
+	return member.Alarm{MemberID: a.MemberID, Type: a.Alarm}, nil
 }
 
 func (r *restoring) users() error {

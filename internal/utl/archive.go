@@ -43,7 +43,7 @@ func (t *tool) restoreArchive(r *restore) error {
 			return a, err
 		}
 		defer file.Close()
-		return r.fill(s, file)
+		return t.fill(r, s, file)
 	})
 }
 
@@ -98,7 +98,7 @@ func memberArchive(dir string) (string, error) {
 	}
 	var members []string
 	for _, e := range entries {
-		if !e.IsDir() || e.Name() == "lost+found" {
+		if !e.IsDir() || e.Name() == lostAndFound {
 			continue
 		}
 		// A directory that cannot be read may be an archive.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
@@ -86,9 +85,9 @@ func (t *tool) printEntries(entries []*raftpb.Entry) error {
 
 // writeUpstreamLog writes c to dir in upstream's WAL format. dir must be empty or absent.
 func (t *tool) writeUpstreamLog(c *wal.Content, dir string) error {
-	if names, err := os.ReadDir(dir); len(names) > 0 {
+	if names, err := content(dir); len(names) > 0 {
 		return fmt.Errorf("--upstream-wal %q is not empty", dir)
-	} else if err != nil && !errors.Is(err, os.ErrNotExist) {
+	} else if err != nil {
 		return err
 	}
 	fs := datadir.Private(vfs.Default)

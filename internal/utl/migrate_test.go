@@ -60,4 +60,6 @@ func TestCommands_WarnOfADirectoryOfAnotherUser(t *testing.T) {
 		_, errs = run(t, 0, command, "--data-dir", dir)
 		require.Contains(t, errs, warning, command)
 	}
+	_, errs = run(t, 0, "snapshot", "restore", snapshot(t), "--data-dir", filepath.Join(dir, "new"))
+	require.Contains(t, errs, warning)
 }

@@ -7,13 +7,13 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/archive"
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
@@ -97,12 +97,12 @@ func (r *restore) check(ctx context.Context) error {
 		if dir == "" {
 			continue
 		}
-		names, err := os.ReadDir(dir)
+		names, err := content(dir)
 		// Scripts move only the directory "member" away. These files stay then, and have no data.
 		names = slices.DeleteFunc(names, func(e fs.DirEntry) bool {
 			return dir == r.dataDir && e.Type().IsRegular() && slices.Contains([]string{datadir.LockFile, space.ReserveFile, archive.RepairFile}, e.Name())
 		})
-		if len(names) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if len(names) > 0 || err != nil {
 			return &failure{exitError, fmt.Errorf("--%s %q is not empty or could not be read", flag, dir)}
 		}
 	}
@@ -116,13 +116,14 @@ func (t *tool) restore(path string, r *restore) error {
 		return err
 	}
 	defer file.Close()
-	return t.logRestore(path, r, func(s *store.Store) (store.Applied, error) { return r.fill(s, file) })
+	return t.logRestore(path, r, func(s *store.Store) (store.Applied, error) { return t.fill(r, s, file) })
 }
 
 // logRestore makes the data directory with r.make, and logs the start and the end. path names the source.
 func (t *tool) logRestore(path string, r *restore, fill func(*store.Store) (store.Applied, error)) error {
 	fields := []zap.Field{zap.String("path", path), zap.String("data-dir", r.dataDir), zap.String("wal-dir", datadir.LogPath(vfs.Default, r.dataDir, r.walDir))}
 	t.log.Info("restoring snapshot", fields...)
+	t.warnOfOwner(r.dataDir)
 	if err := r.make(fill); err != nil {
 		return &failure{exitError, err}
 	}
@@ -131,7 +132,7 @@ func (t *tool) logRestore(path string, r *restore, fill func(*store.Store) (stor
 }
 
 // fill checks the hash of a snapshot file, and writes its state into s.
-func (r *restore) fill(s *store.Store, file *backup.File) (store.Applied, error) {
+func (t *tool) fill(r *restore, s *store.Store, file *backup.File) (store.Applied, error) {
 	if !r.skipHash {
 		if err := file.Verify(); errors.Is(err, backup.ErrNoHash) {
 			return store.Applied{}, fmt.Errorf("%w: give --skip-hash-check to restore it", err)
@@ -139,7 +140,23 @@ func (r *restore) fill(s *store.Store, file *backup.File) (store.Applied, error)
 			return store.Applied{}, err
 		}
 	}
+	if err := t.warnOfAlarms(file); err != nil {
+		return store.Applied{}, err
+	}
 	return file.Restore(s, r.options)
+}
+
+// warnOfAlarms logs the alarms that were raised when a snapshot was saved.
+func (t *tool) warnOfAlarms(f *backup.File) error {
+	alarms, err := f.Alarms()
+	for _, a := range alarms {
+		text := "the snapshot has an alarm: the restored cluster refuses puts until etcdctl alarm disarm"
+		if a.Type == etcdserverpb.AlarmType_CORRUPT {
+			text += "; if the snapshot is from this member, its data may be wrong"
+		}
+		t.log.Warn(text, zap.Stringer("alarm", a.Type), zap.String("member-id", fmt.Sprintf("%x", a.MemberID)))
+	}
+	return err
 }
 
 // make creates the data directory. If another process has put data there since r.check ran, make
@@ -174,21 +191,6 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 		if err = errors.Join(err, clean(r.dataDir), clean(r.walDir)); !existed {
 			err = errors.Join(err, os.Remove(r.dataDir))
 		}
-	}
-	return err
-}
-
-// clean deletes the files of a failed command from a directory that was empty before.
-func clean(dir string) error {
-	if dir == "" {
-		return nil
-	}
-	names, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	for _, name := range names {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name.Name())))
 	}
 	return err
 }

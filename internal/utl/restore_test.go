@@ -9,10 +9,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/peerurl"
 	"etcd.alt/internal/wal"
@@ -137,4 +139,35 @@ func TestRestore_FromAnArchive(t *testing.T) {
 	names, err := os.ReadDir(above)
 	require.NoError(t, err)
 	require.Len(t, names, 1)
+}
+
+func TestRestore_AcceptsTheRootOfAVolume(t *testing.T) {
+	data, log := t.TempDir(), t.TempDir()
+	for _, dir := range []string{data, log} {
+		require.NoError(t, os.Mkdir(filepath.Join(dir, lostAndFound), 0o700))
+	}
+	args := []string{"snapshot", "restore", "--archive", archiveAt43(t), "--data-dir", data, "--wal-dir", log}
+	_, errs := run(t, exitError, append(args, "--revision=44")...)
+	require.Contains(t, errs, "ends at revision 43")
+	run(t, 0, append(args, "--revision=43")...)
+	run(t, 0, "defrag", "--data-dir", data, "--wal-dir", log)
+	for _, dir := range []string{data, log} {
+		require.DirExists(t, filepath.Join(dir, lostAndFound))
+	}
+}
+
+func TestRestore_WarnsOfAlarms(t *testing.T) {
+	file := snapshot(t)
+	_, errs := run(t, 0, "snapshot", "restore", file, "--data-dir", t.TempDir())
+	require.Regexp(t, "alarm disarm.*NOSPACE", errs)
+	require.NotContains(t, errs, "may be wrong")
+
+	alarm, err := (&etcdserverpb.AlarmMember{MemberID: 0xabc, Alarm: etcdserverpb.AlarmType_CORRUPT}).MarshalVT()
+	require.NoError(t, err)
+	db, err := bbolt.Open(file, 0o600, nil)
+	require.NoError(t, err)
+	require.NoError(t, db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("alarm")).Put(alarm, nil) }))
+	require.NoError(t, db.Close())
+	_, errs = run(t, 0, "snapshot", "restore", file, "--skip-hash-check", "--data-dir", t.TempDir())
+	require.Regexp(t, "may be wrong.*CORRUPT.*abc", errs)
 }

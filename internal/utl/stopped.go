@@ -3,6 +3,7 @@ package utl
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"time"
 
 	"go.uber.org/zap"
@@ -26,6 +27,9 @@ func (t *tool) whenStopped(use func() error) error {
 // the user of this process, and no other user can read them.
 func (t *tool) warnOfOwner(dir string) {
 	info, err := os.Stat(dir)
+	if errors.Is(err, os.ErrNotExist) && os.Geteuid() == 0 { // root is about to make it, perhaps in the home of the member
+		info, err = os.Stat(filepath.Dir(filepath.Clean(dir)))
+	}
 	if err != nil {
 		return // the command reports the error
 	}

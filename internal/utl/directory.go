@@ -1,0 +1,33 @@
+package utl
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// lostAndFound is a directory at the root of a volume. It belongs to the file system.
+const lostAndFound = "lost+found"
+
+// content lists a directory, without lostAndFound. An absent directory has no content.
+func content(dir string) ([]fs.DirEntry, error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() == lostAndFound }), err
+}
+
+// clean deletes the files of a failed command from a directory that had no content before.
+func clean(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	entries, err := content(dir)
+	for _, e := range entries {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	return err
+}
