@@ -108,7 +108,7 @@ func Open(o Options) (*Data, error) {
 	d.copies, d.stopCopies = context.WithCancelCause(context.Background())
 	d.snapshots.mu.copies = map[uint64]string{}
 	if err := d.open(&o); err != nil {
-		return nil, errors.Join(err, dir.lock.Close())
+		return nil, errors.Join(err, dir.unlock())
 	}
 	return d, nil
 }
@@ -124,7 +124,7 @@ func (d *Data) Store() *store.Store { return d.store.Load() }
 // received.
 func (d *Data) Close() error {
 	d.snapshots.deleting.Wait()
-	return errors.Join(d.dropReceived(), d.Store().Close(), d.directory.lock.Close())
+	return errors.Join(d.dropReceived(), d.Store().Close(), d.directory.unlock())
 }
 
 func (d *Data) open(o *Options) error {
@@ -140,6 +140,9 @@ func (d *Data) open(o *Options) error {
 	} else if err := d.directory.clearBootstrap(); err != nil {
 		return err // the file that names the store may not be durable, so the other stores must stay
 	} else if err := d.directory.clearStores(path); err != nil {
+		return err
+	}
+	if err := d.directory.lockLog(); err != nil {
 		return err
 	}
 	for _, dir := range []string{d.directory.home, path, o.Log} {

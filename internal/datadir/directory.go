@@ -46,6 +46,8 @@ type directory struct {
 	// inside means that no log directory was configured, so the log is inside the data directory.
 	inside bool
 	lock   io.Closer
+	// unlockLog is nil until lockLog has locked the log.
+	unlockLog func()
 	// warnings are for the operator.
 	warnings []string
 }
@@ -75,6 +77,26 @@ func openDirectory(disk vfs.FS, path, log string, locked func()) (*directory, er
 		return nil, errors.Join(err, d.lock.Close())
 	}
 	return d, nil
+}
+
+// lockLog locks the directory of the log. A copy of a data directory has its own LockFile, but may lead to the same log.
+func (d *directory) lockLog() error {
+	if vfs.Root(d.fs) != vfs.Default {
+		return nil
+	}
+	var ok bool
+	if d.unlockLog, ok = lockDirectory(d.log); !ok {
+		return fmt.Errorf("the log in %s is %w: a copy of a data directory needs a copy of its --wal-dir", d.log, ErrInUse)
+	}
+	return nil
+}
+
+// unlock releases the log and the data directory.
+func (d *directory) unlock() error {
+	if d.unlockLog != nil {
+		d.unlockLog()
+	}
+	return d.lock.Close()
 }
 
 // LockError describes the error of locking the file lock in the data directory path. The result wraps ErrInUse, unless
