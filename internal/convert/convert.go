@@ -240,6 +240,9 @@ func (c *conversion) convert() (err error) {
 	} else if !theirs { // another conversion has moved the data before this one got the lock
 		return datadir.ErrInUse
 	}
+	if err := c.refuseMounts(); err != nil {
+		return err
+	}
 	making := c.path(makingDir)
 	if err := errors.Join(c.FS.RemoveAll(making), c.FS.RemoveAll(c.path(completeDir))); err != nil {
 		return err

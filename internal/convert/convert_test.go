@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/etcdserverpb"
@@ -250,7 +251,9 @@ func TestToUpstream_GivesACheckpointInTheTailTheFullTTL(t *testing.T) {
 func TestToUpstream_RefusesARequestInTheTailForAnOlderVersion(t *testing.T) {
 	fs := withTail(t, &etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("k")}})
 	require.ErrorContains(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.6.0"), "entry 2 is not applied")
-	require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.7.0"))
+	core, warnings := observer.New(zap.WarnLevel)
+	require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.New(core)}, "3.7.0"))
+	require.Equal(t, 1, warnings.FilterMessageSnippet("member/snap/db alone lacks").Len())
 }
 
 // The old data cannot be moved, because its folder is a mount point for example. Upstream's member goes on with it. The next

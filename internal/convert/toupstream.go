@@ -38,6 +38,9 @@ func ToUpstream(o Options, target string) (err error) {
 		}
 		return c.removeReserve()
 	}
+	if err := c.refuseMounts(); err != nil {
+		return err
+	}
 	held := &lockKeeper{FS: c.FS, lock: io.NopCloser(nil)}
 	defer func() { err = errors.Join(err, held.lock.Close()) }()
 	d, err := datadir.Open(datadir.Options{
@@ -114,6 +117,10 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	entries, err := tailForUpstream(r.Entries[d.Applied.Index-r.Prev.Index:], target)
 	if err != nil {
 		return err
+	}
+	if len(entries) > 0 {
+		c.Logger.Warn("the last entries are only in member/wal: a member applies them at its start, but member/snap/db alone lacks their writes",
+			zap.Int("log-entries", len(entries)))
 	}
 	// After a power cut, the log's commit index may be below the applied index. Upstream ignores a snapshot above the commit
 	// index.
