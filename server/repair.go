@@ -86,12 +86,16 @@ func (m *Member) fetchState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	members, _, err := m.state.LoggedMembers()
+	if err != nil {
+		return err
+	}
 	d := m.state.Data
 	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: d.Identity.ClusterID, LocalAddr: m.dialFrom()})
 	defer client.Close()
 	for until := time.Now().Add(repairTimeout); ; {
 		why := []error{errors.New("no other member has sent its state; if `etcdctl alarm list` no longer has the alarm, start without this flag")}
-		for _, one := range m.state.View().Members.Members {
+		for _, one := range members.Members {
 			if one.ID == d.Identity.MemberID {
 				continue
 			}

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/member"
 )
 
 // A member whose data differs is found by default, after a compaction. A restart with --repair-corruption
@@ -98,6 +99,31 @@ func TestRepairCorruption_ReplacesTheState(t *testing.T) {
 			requireApart()
 		})
 	}
+}
+
+// The member is killed before its store was flushed, so only its log has the other members.
+func TestRepairCorruption_AfterAKill(t *testing.T) {
+	t.Parallel()
+	configs := steadyClusterOf(t, 3)
+	members := startAll(t, configs)
+	i := (leaderOf(t, members) + 1) % 3
+	killed, c := members[i], configs[i]
+	putKeys(t, killed, "a")
+	alarm := member.Alarm{MemberID: killed.state.Data.Identity.MemberID, Type: etcdserverpb.AlarmType_CORRUPT}
+	require.NoError(t, killed.proposeAlarm(t.Context(), etcdserverpb.AlarmRequest_ACTIVATE, alarm))
+	store, unflushed := killed.state.Data.Store().Dir(), t.TempDir()
+	require.NoError(t, os.CopyFS(unflushed, os.DirFS(store)))
+	require.NoError(t, killed.Close())
+	require.NoError(t, os.RemoveAll(store))
+	require.NoError(t, os.CopyFS(store, os.DirFS(unflushed)))
+
+	c.RepairCorruption = true
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	m, err := Start(ctx, c, zap.NewNop())
+	require.NoError(t, err)
+	defer m.Close()
+	require.Empty(t, corruptMembers(m))
 }
 
 // The state is sent only to a member for which the alarm is raised.

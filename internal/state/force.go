@@ -19,14 +19,9 @@ import (
 func (s *State) ForceNewCluster() (gone []member.Member, err error) {
 	r, self := s.Data.Recovered, s.Data.Identity.MemberID
 	commit, kept := r.Prev.Index+uint64(len(r.Entries)), r.Entries
-	members, undecided := s.View().Members, false
-	for _, e := range kept[s.Data.Applied.Index-r.Prev.Index:] {
-		if e.GetType() == raftpb.EntryConfChange {
-			undecided = e.GetIndex() > r.HardState.GetCommit()
-			if members, _, err = members.Change(e.GetData(), s.options.Machine.MaxLearners); members == nil {
-				return nil, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
-			}
-		}
+	members, undecided, err := s.LoggedMembers()
+	if err != nil {
+		return nil, err
 	}
 	own, ok := members.Get(self)
 	if !ok {
@@ -69,4 +64,20 @@ func (s *State) ForceNewCluster() (gone []member.Member, err error) {
 	}
 	r.Entries, r.HardState = append(kept[:len(kept):len(kept)], entries...), hard
 	return gone, nil
+}
+
+// LoggedMembers returns the members after all entries of the log, which may be far ahead of the store after a kill.
+// undecided means that the last change is not known to be committed. It must be called before the raft node is made.
+func (s *State) LoggedMembers() (members *member.View, undecided bool, err error) {
+	r := s.Data.Recovered
+	members = s.View().Members
+	for _, e := range r.Entries[s.Data.Applied.Index-r.Prev.Index:] {
+		if e.GetType() == raftpb.EntryConfChange {
+			undecided = e.GetIndex() > r.HardState.GetCommit()
+			if members, _, err = members.Change(e.GetData(), s.options.Machine.MaxLearners); members == nil {
+				return nil, false, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+			}
+		}
+	}
+	return members, undecided, nil
 }
