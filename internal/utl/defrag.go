@@ -13,6 +13,7 @@ import (
 
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/mvcc"
+	"etcd.alt/internal/space"
 	"etcd.alt/internal/wal"
 )
 
@@ -87,6 +88,8 @@ func (t *tool) openMember(dir, log string) (d *datadir.Data, err error) {
 	err = t.whenStopped(func() (err error) {
 		d, err = datadir.Open(datadir.Options{
 			FS: vfs.Default, Path: dir, Log: log, WAL: wal.Options{Salt: rand.Uint64()},
+			// On a full disk, Look deletes the reserve.
+			Locked: func() { space.New(space.Options{FS: vfs.Default, Data: dir, Log: dir}).Look(0) },
 			Begin: func() (datadir.Beginning, error) {
 				return datadir.Beginning{}, errors.New("there is no data of a member")
 			},
