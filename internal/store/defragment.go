@@ -14,7 +14,7 @@ const defragmentPart = 64 << 20
 // Defragment rewrites the segments and tables, to free the space of deleted records. It works in parts, so that the
 // engine can run its own compactions in between; without them, the engine would stall writes. The callback room, if
 // set, is called before each part with the extra bytes that the part may need until its old tables are deleted. If
-// room returns an error, the defragmentation ends.
+// room returns an error, the defragmentation ends with it. Only a refused segment is tried once more, after the tables.
 func (s *Store) Defragment(ctx context.Context, room func(bytes int64) error) error {
 	return s.defragment(ctx, defragmentPart, room)
 }
@@ -24,9 +24,19 @@ func (s *Store) defragment(ctx context.Context, partBytes int64, room func(bytes
 		return err
 	}
 	defer s.users.leave()
-	if err := s.defragmentRecords(ctx, room); err != nil { // first, because it needs less room and frees more
+	// The segments come first, because they usually need less room and free more.
+	unfinished := s.defragmentRecords(ctx, room)
+	if unfinished != nil && (ctx.Err() != nil || s.alive() != nil) {
+		return unfinished
+	}
+	if err := s.defragmentTables(ctx, partBytes, room); err != nil || unfinished == nil {
 		return err
 	}
+	return s.defragmentRecords(ctx, room) // the tables may have freed the missing room
+}
+
+// defragmentTables rewrites all tables, in parts of about partBytes.
+func (s *Store) defragmentTables(ctx context.Context, partBytes int64, room func(bytes int64) error) error {
 	if err := s.Flush(); err != nil { // a deletion that is not in a table frees nothing
 		return err
 	}

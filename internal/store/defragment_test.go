@@ -78,6 +78,23 @@ func TestDefragment_GivesSpaceBackWhileWritesGoOn(t *testing.T) {
 	require.Len(t, scan(t, s.Records(Revision{}, Revision{})), int(written)+1)
 }
 
+func TestDefragment_TriesARefusedSegmentAfterTheTables(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	noisy(t, s, 10)
+	b := s.NewBatch()
+	b.DeleteRecord(Revision{Main: 1}, false, 100_000)
+	require.NoError(t, b.Commit())
+	tablesDone := false
+	require.NoError(t, s.Defragment(t.Context(), func(bytes int64) error {
+		if tablesDone = tablesDone || bytes < 100_000; !tablesDone {
+			return errors.New("the disk is full")
+		}
+		return nil
+	}))
+	require.Less(t, s.records.Bytes(), int64(950_000))
+}
+
 func TestDefragment_EndsWithItsContextTheStoreOrWithoutRoom(t *testing.T) {
 	for name, end := range map[string]func(s *Store, cancel func()) error{
 		"context": func(_ *Store, cancel func()) error { cancel(); return context.Canceled },
