@@ -46,7 +46,7 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 		return err
 	}
 	t.log.Info("starting defragment", zap.Uint64("current-db-size-bytes", before))
-	if err := findGarbage(d); err != nil {
+	if err := countAndSweep(d); err != nil {
 		return err
 	}
 	if err := d.Store().Defragment(ctx, nil); err != nil {
@@ -57,11 +57,11 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 	return err
 }
 
-// sweepVersions is how many records findGarbage deletes in one batch.
+// sweepVersions is how many records countAndSweep deletes in one batch.
 const sweepVersions = 10_000
 
-// findGarbage loads the keyspace, which tells the store the needed records. It then finishes an interrupted compaction.
-func findGarbage(d *datadir.Data) error {
+// countAndSweep loads the keyspace, which tells the store the needed records. It then finishes an interrupted compaction.
+func countAndSweep(d *datadir.Data) error {
 	keys, err := mvcc.Load(d.Store(), d.Applied.Revision, 0)
 	if err != nil {
 		return err
