@@ -60,6 +60,9 @@ func (n *Node) Status() Status {
 	return status
 }
 
+// LastIndex returns the index of the last durable entry of the log.
+func (n *Node) LastIndex() uint64 { return n.log.last() }
+
 // AppliedTerm returns the term of the last applied entry.
 func (n *Node) AppliedTerm() uint64 { return n.appliedTerm }
 

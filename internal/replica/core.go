@@ -22,17 +22,15 @@ type Core struct {
 	inbox  *inbox
 	calls  *calls
 
-	status  atomic.Pointer[Status]
-	alone   atomic.Bool
-	gap     atomic.Int64 // entries committed and not yet applied
-	ticks   atomic.Int64 // a copy of now
-	serving chan struct{}
+	status atomic.Pointer[Status]
+	alone  atomic.Bool
+	gap    atomic.Int64 // entries committed and not yet applied
+	ticks  atomic.Int64 // a copy of now
 
 	// The owner uses the fields from here on.
-	in        batch
-	now       int64  // ticks so far
-	startedAt uint64 // commit index at start: clients are served once it is applied
-	served    bool
+	in      batch
+	now     int64   // ticks so far
+	startup startup // any goroutine may wait for its channels
 
 	held      []proposal // not accepted by raft: there is no leader, or it is changing
 	relayed   relayed
@@ -81,8 +79,7 @@ func NewCore(c Config, stages Stages) *Core {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}
-	r := &Core{c: c, stages: stages, inbox: newInbox(), calls: newCalls(), serving: make(chan struct{})}
-	r.startedAt = c.Node.Status().Commit
+	r := &Core{c: c, stages: stages, inbox: newInbox(), calls: newCalls(), startup: newStartup(c.Node)}
 	r.reads.roundID = c.FirstRead
 	r.publish()
 	return r

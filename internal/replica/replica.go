@@ -150,6 +150,9 @@ func (r *Replica) Ticks() int64 { return r.core.Ticks() }
 // Serving calls Core.Serving.
 func (r *Replica) Serving() <-chan struct{} { return r.core.Serving() }
 
+// Replayed calls Core.Replayed.
+func (r *Replica) Replayed() <-chan struct{} { return r.core.Replayed() }
+
 // Done is closed when the Replica has ended, by Close or by itself.
 func (r *Replica) Done() <-chan struct{} { return r.done }
 

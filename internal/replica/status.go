@@ -44,10 +44,6 @@ func (r *Core) Proposals() (pending int, failed uint64) {
 // CanReadLocally reports whether reads need no barrier at present; see raft.Node.CanReadLocally.
 func (r *Core) CanReadLocally() bool { return r.alone.Load() }
 
-// Serving is closed when the member may serve clients: it has applied everything that was known
-// to be committed at its start, and knows a leader that has all of it.
-func (r *Core) Serving() <-chan struct{} { return r.serving }
-
 // publish publishes the status for other goroutines.
 func (r *Core) publish() {
 	r.noteDeposition()
@@ -81,10 +77,5 @@ func (r *Core) publish() {
 	if old == nil || !s.equal(old) {
 		r.status.Store(&s)
 	}
-	// A sole voter serves only when it can read locally, which needs an applied entry of its own term. Other members
-	// need not wait for that, because their reads go through a barrier.
-	if !r.served && s.Agrees && s.Applied >= r.startedAt && (s.CanReadLocally || !node.IsSoleVoter()) {
-		r.served = true
-		close(r.serving)
-	}
+	r.startup.advance(node, &s)
 }

@@ -29,10 +29,10 @@ func (s *site) remove(t *testing.T, id uint64, caller replica.Caller) {
 	require.NoError(t, s.core.ProposeChange(request, data, nil, caller))
 }
 
-// afterPowerCut starts a member on what a power cut leaves of its disk. The other members are gone.
-func (s *site) afterPowerCut(t *testing.T) *replica.Core {
+// restart starts a member on the files that a crash leaves. Its messages are dropped.
+func (s *site) restart(t *testing.T, crash disk.Crash, stages *manual) *replica.Core {
 	t.Helper()
-	fs := s.fs.CrashImage(disk.LoseAll{})
+	fs := s.fs.CrashImage(crash)
 	m, err := state.Open(state.Options{
 		Data: datadir.Options{FS: fs, Path: "data", Log: "data/log", Store: store.Options{DisableAutomaticCompactions: true},
 			WAL: wal.Options{SegmentBytes: 1 << 20, Salt: 1}},
@@ -46,7 +46,13 @@ func (s *site) afterPowerCut(t *testing.T) *replica.Core {
 	require.NoError(t, err)
 	cfg := (&harness{fs, d, m, node}).config()
 	cfg.Send = func([]*raftpb.Message) {}
-	core := replica.NewCore(cfg, &manual{inPlace: true})
+	return replica.NewCore(cfg, stages)
+}
+
+// afterPowerCut starts a member on what a power cut leaves of its disk. The other members are gone.
+func (s *site) afterPowerCut(t *testing.T) *replica.Core {
+	t.Helper()
+	core := s.restart(t, disk.LoseAll{}, &manual{inPlace: true})
 	for range 50 {
 		core.Tick()
 		require.NoError(t, core.Turn())
