@@ -51,16 +51,23 @@ func (m *Member) prepare() (*raft.Node, error) {
 	m.users.Replayed.Index, m.users.Replayed.Term = last.Index, last.Term
 	m.passwords = password.New(password.Options{Cost: int(c.BcryptCost)})
 	m.look()
+	members, _, err := m.state.LoggedMembers()
+	if err != nil {
+		return nil, err
+	}
 	node, err := m.newNode()
 	if err != nil {
 		return nil, err
 	}
-	m.peers, err = newPeers(m)
+	m.peers, err = newPeers(m, m.dialFrom(members))
 	return node, err
 }
 
+// newNode moves the recovered entries to a new raft node, so that their memory is freed when the node forgets them.
 func (m *Member) newNode() (*raft.Node, error) {
 	c, d := m.config, m.state.Data
+	entries := d.Recovered.Entries
+	d.Recovered.Entries = nil
 	return raft.New(raft.Config{
 		ID:             d.Identity.MemberID,
 		ElectionTicks:  int(c.ElectionTimeout / c.HeartbeatInterval),
@@ -68,7 +75,7 @@ func (m *Member) newNode() (*raft.Node, error) {
 		PreVote:        c.PreVote,
 		PrevIndex:      d.Recovered.Prev.Index,
 		PrevTerm:       d.Recovered.Prev.Term,
-		Entries:        d.Recovered.Entries,
+		Entries:        entries,
 		HardState:      d.Recovered.HardState,
 		Applied:        d.Applied.Index,
 		ConfState:      d.Applied.ConfState,

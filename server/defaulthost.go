@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"etcd.alt/internal/member"
 )
 
 // advertiseDefaultHost sets the advertised peer URL of a member that listens on 0.0.0.0 and was given no such URL. As with
@@ -28,12 +30,12 @@ func (c *Config) advertiseDefaultHost(host func() (netip.Addr, bool)) {
 
 // advertisesWrongDefault reports whether the advertised peer URL is a default, such as that of advertiseDefaultHost, which the
 // membership does not have. The state must be open.
-func (m *Member) advertisesWrongDefault() bool {
+func (m *Member) advertisesWrongDefault(members *member.View) bool {
 	c := m.config
 	if !c.Given("listen-peer-urls") || c.Given("initial-advertise-peer-urls") {
 		return false
 	}
-	self, ok := m.state.View().Members.Get(m.state.Data.Identity.MemberID)
+	self, ok := members.Get(m.state.Data.Identity.MemberID)
 	return ok && !slices.Contains(self.PeerURLs, c.InitialAdvertisePeerURLs[0].String())
 }
 

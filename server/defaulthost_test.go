@@ -39,7 +39,10 @@ func TestDefaultHost_YieldsToTheMembership(t *testing.T) {
 	t.Parallel()
 	c := clusterOf(t, 1)[0]
 	published := c.ListenPeerURLs
-	require.NoError(t, start(t, c).Close())
+	// The store has the guessed URL, and only the log has the published one.
+	c.InitialAdvertisePeerURLs, c.InitialCluster = mustURLs("http://127.0.0.9:2380"), ""
+	killed := start(t, c)
+	killAfter(t, killed, updateEntry(t, killed, urlStrings(published)))
 
 	c, _, err := Parse([]string{"--name", c.Name, "--data-dir", c.DataDir, "--listen-peer-urls=http://0.0.0.0:2380"}, nil, io.Discard)
 	require.NoError(t, err)

@@ -18,7 +18,7 @@ func (p *peers) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/raft", p.transport.Handler())
 	mux.Handle("/raft/", p.transport.Handler())
-	mux.Handle("/", peer.Management{
+	mux.Handle("/", p.afterReplay(peer.Management{
 		ClusterID:        p.m.state.Data.Identity.ClusterID,
 		Members:          func() []peer.Member { return peerMembers(p.m.state.View().Members.Members) },
 		Promote:          p.servePromote,
@@ -30,8 +30,20 @@ func (p *peers) handler() http.Handler {
 		Versions: func() peer.Versions {
 			return peer.Versions{Server: version.Server, Cluster: clusterVersion(p.m.state.View().Members), Storage: version.Storage}
 		},
-	}.Handler())
+	}.Handler()))
 	return mux
+}
+
+// afterReplay delays requests until the log is replayed. An earlier state may lack an alarm, or the record that a member has
+// started. A member that has lost its data would then start again, and vote.
+func (p *peers) afterReplay(pages http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := p.m.await(r.Context(), p.m.replayed); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		pages.ServeHTTP(w, r)
+	})
 }
 
 func clusterVersion(v *member.View) string {
@@ -102,12 +114,8 @@ func (p *peers) serveTimeToLive(ctx context.Context, id int64, keys bool) (*etcd
 // services returns the service. It blocks until m.ready is closed, the member stops, or ctx
 // ends.
 func (m *Member) services(ctx context.Context) (*service.Service, error) {
-	select {
-	case <-m.ready:
-		return m.service, nil
-	case <-m.stopTicks:
-		return nil, errs.Stopped
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := m.await(ctx, m.ready); err != nil {
+		return nil, err
 	}
+	return m.service, nil
 }

@@ -70,6 +70,7 @@ type Member struct {
 
 	background sync.WaitGroup // the periodic routines and the accept loops
 	stopTicks  chan struct{}
+	replayed   chan struct{}           // closed when the committed entries of the log are applied
 	ready      chan struct{}           // closed when the log is replayed and a leader is known
 	abandon    context.CancelCauseFunc // cancels start
 	failed     chan error              // of capacity 1: why the member cannot go on
@@ -96,7 +97,10 @@ func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger
 			return nil, err
 		}
 	}
-	m := &Member{environment: env, config: c, logger: logger, counts: metrics.New(version.Server), stopTicks: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 1), broken: make(chan struct{})}
+	m := &Member{
+		environment: env, config: c, logger: logger, counts: metrics.New(version.Server),
+		stopTicks: make(chan struct{}), replayed: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 1), broken: make(chan struct{}),
+	}
 	ctx, m.abandon = context.WithCancelCause(ctx)
 	defer m.abandon(nil)
 	if err := m.start(ctx); err != nil {
@@ -156,7 +160,6 @@ func (m *Member) start(ctx context.Context) error {
 	if err := m.waitServing(ctx); err != nil {
 		return err
 	}
-	close(m.ready)
 	if err := m.confirmRepair(ctx); err != nil {
 		return err
 	}

@@ -38,10 +38,11 @@ type peers struct {
 // ownPeerURLs returns the URLs at which a joining member answers this one, in the order in which it tries them. They
 // include those of the membership, because --initial-advertise-peer-urls may be missing or outdated after the first start.
 func (m *Member) ownPeerURLs() []string {
-	self, _ := m.state.View().Members.Get(m.state.Data.Identity.MemberID)
+	members := m.state.View().Members
+	self, _ := members.Get(m.state.Data.Identity.MemberID)
 	advertised := urlStrings(m.config.InitialAdvertisePeerURLs)
 	var urls []string
-	if !slices.Equal(advertised, urlStrings(Default().InitialAdvertisePeerURLs)) && !m.advertisesWrongDefault() {
+	if !slices.Equal(advertised, urlStrings(Default().InitialAdvertisePeerURLs)) && !m.advertisesWrongDefault(members) {
 		urls = slices.Clone(advertised)
 	}
 	for _, u := range self.PeerURLs {
@@ -56,8 +57,8 @@ func (m *Member) ownPeerURLs() []string {
 	return urls
 }
 
-// newPeers returns peers without connections. routineFollow dials the other members.
-func newPeers(m *Member) (*peers, error) {
+// newPeers returns peers without connections. routineFollow dials the other members from the local address.
+func newPeers(m *Member, local netip.Addr) (*peers, error) {
 	identity := m.state.Data.Identity
 	p := &peers{m: m, changed: make(chan struct{}, 1), known: map[uint64][]string{}, chronicle: newChronicle(m.logger, identity.ClusterID, identity.MemberID)}
 	dial, err := m.config.peerClientTLS(m.logger.Named("peer-dial-tls"))
@@ -71,7 +72,7 @@ func newPeers(m *Member) (*peers, error) {
 		Version:         version.Server,
 		TLS:             dial,
 		DialTimeout:     time.Second + m.config.ElectionTimeout,
-		LocalAddr:       m.dialFrom(),
+		LocalAddr:       local,
 		MaxMessage:      raft.LargestMessage,
 		Logger:          m.logger.Named("peer"),
 		CheckProposal:   pbwire.CheckReplicated,
@@ -87,13 +88,13 @@ func newPeers(m *Member) (*peers, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.client = peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: identity.ClusterID, LocalAddr: m.dialFrom()})
+	p.client = peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: identity.ClusterID, LocalAddr: local})
 	return p, nil
 }
 
 // dialFrom is like Config.dialFrom, for a member with an open state. It ignores a default that the membership does not have.
-func (m *Member) dialFrom() netip.Addr {
-	if m.advertisesWrongDefault() {
+func (m *Member) dialFrom(members *member.View) netip.Addr {
+	if m.advertisesWrongDefault(members) {
 		return netip.Addr{}
 	}
 	return m.config.dialFrom()

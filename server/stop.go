@@ -107,8 +107,8 @@ func (m *Member) close() error {
 		note(m.peerPort.close())
 	}
 	m.listeners.close()
+	close(m.stopTicks)
 	if m.replica != nil {
-		close(m.stopTicks)
 		if err := m.replica.Close(); !errors.Is(err, replica.ErrRemoved) { // Failed reports a removal
 			note(err)
 		}

@@ -52,7 +52,7 @@ func TestClose_WaitsForRequestsOfOtherMembers(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
-	m := &Member{config: testConfig(t), logger: zap.NewNop(), listeners: listeners{peers: []net.Listener{l}}}
+	m := &Member{config: testConfig(t), logger: zap.NewNop(), stopTicks: make(chan struct{}), listeners: listeners{peers: []net.Listener{l}}}
 	require.NoError(t, m.servePeers())
 	begun := make(chan struct{})
 	var done atomic.Bool

@@ -6,15 +6,42 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"etcd.alt/api/errs"
 )
 
-// waitServing waits until the log is replayed and a leader is known.
+// waitServing waits until the log is replayed and a leader is known. It closes m.replayed and then m.ready.
 func (m *Member) waitServing(ctx context.Context) error {
+	if err := m.waitReplica(ctx, m.replica.Replayed()); err != nil {
+		return err
+	}
+	close(m.replayed)
+	if err := m.waitReplica(ctx, m.replica.Serving()); err != nil {
+		return err
+	}
+	close(m.ready)
+	return nil
+}
+
+// await waits for m.replayed or m.ready, on any goroutine. It fails if the member stops or ctx ends first.
+func (m *Member) await(ctx context.Context, step <-chan struct{}) error {
+	select {
+	case <-step:
+		return nil
+	case <-m.stopTicks:
+		return errs.Stopped
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// waitReplica waits for a step of the replica's start, and logs why it waits. It returns the reason if the start fails.
+func (m *Member) waitReplica(ctx context.Context, step <-chan struct{}) error {
 	patience := time.NewTicker(waitReport)
 	defer patience.Stop()
 	for {
 		select {
-		case <-m.replica.Serving():
+		case <-step:
 			return nil
 		case <-m.replica.Done():
 			return m.ended()

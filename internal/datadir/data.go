@@ -73,8 +73,9 @@ func NewCluster(self uint64, members []member.Member) func() (Beginning, error) 
 // Data has a store and a log that belong together. The caller owns the log, and must close it
 // before Close.
 type Data struct {
-	Identity  store.Identity
-	Log       *wal.Log
+	Identity store.Identity
+	Log      *wal.Log
+	// Recovered is the content of the log at Open. A running member has moved its Entries to raft.
 	Recovered *wal.Recovered
 	// Applied is the last entry that was durable in the store at Open.
 	Applied store.Applied
