@@ -111,11 +111,7 @@ func TestRepairCorruption_AfterAKill(t *testing.T) {
 	putKeys(t, killed, "a")
 	alarm := member.Alarm{MemberID: killed.state.Data.Identity.MemberID, Type: etcdserverpb.AlarmType_CORRUPT}
 	require.NoError(t, killed.proposeAlarm(t.Context(), etcdserverpb.AlarmRequest_ACTIVATE, alarm))
-	store, unflushed := killed.state.Data.Store().Dir(), t.TempDir()
-	require.NoError(t, os.CopyFS(unflushed, os.DirFS(store)))
-	require.NoError(t, killed.Close())
-	require.NoError(t, os.RemoveAll(store))
-	require.NoError(t, os.CopyFS(store, os.DirFS(unflushed)))
+	closeUnflushed(t, killed)
 
 	c.RepairCorruption = true
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"net"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -18,6 +19,16 @@ import (
 	"etcd.alt/internal/peer"
 	"etcd.alt/internal/wal"
 )
+
+// closeUnflushed closes a member, and undoes the last flush of its store.
+func closeUnflushed(t *testing.T, m *Member) {
+	t.Helper()
+	store, unflushed := m.state.Data.Store().Dir(), t.TempDir()
+	require.NoError(t, os.CopyFS(unflushed, os.DirFS(store)))
+	require.NoError(t, m.Close())
+	require.NoError(t, os.RemoveAll(store))
+	require.NoError(t, os.CopyFS(store, os.DirFS(unflushed)))
+}
 
 // killAfter closes a member, and leaves its data as a kill would: many puts and then last are committed, and only in the log.
 func killAfter(t *testing.T, m *Member, last *raftpb.Entry) {
@@ -90,4 +101,40 @@ func TestReplay_PrecedesTheFirstBaseOfTheArchive(t *testing.T) {
 func TestReplay_LeavesTheEntriesToRaft(t *testing.T) {
 	t.Parallel()
 	require.Nil(t, start(t, testConfig(t)).state.Data.Recovered.Entries, "these entries would stay in memory until the member stops")
+}
+
+func TestReplay_KeepsLearnersWithALowerLimit(t *testing.T) {
+	t.Parallel()
+	c := clusterOf(t, 1)[0]
+	c.MaxLearners = 2
+	m := start(t, c)
+	for _, other := range clusterOf(t, 2) {
+		_, err := call[etcdserverpb.MemberAddResponse](t, dial(t, m), "Cluster/MemberAdd",
+			&etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(other.ListenPeerURLs), IsLearner: true})
+		require.NoError(t, err)
+	}
+	closeUnflushed(t, m)
+	c.MaxLearners = 1
+	require.Len(t, start(t, c).state.View().Members.Members, 3)
+}
+
+func TestReplay_KeepsTheTTLWithALowerElectionTimeout(t *testing.T) {
+	t.Parallel()
+	c := testConfig(t)
+	c.ElectionTimeout = 40 * time.Second
+	m := start(t, c)
+	var ids []int64
+	for _, id := range []int64{0, 7} {
+		granted := leasesAt(t, m).grant(id, 5)
+		require.EqualValues(t, 60, granted.TTL)
+		ids = append(ids, granted.ID)
+	}
+	require.Contains(t, ids, int64(7))
+	closeUnflushed(t, m)
+	c.ElectionTimeout = time.Second
+	leases := start(t, c).state.View().Leases
+	for _, id := range ids {
+		replayed, _ := leases.Get(id)
+		require.EqualValues(t, 60, replayed.TTL)
+	}
 }

@@ -166,6 +166,9 @@ func (m *Machine) View() *View { return m.view.Load() }
 // MaxLearners returns Options.MaxLearners.
 func (m *Machine) MaxLearners() int { return m.options.MaxLearners }
 
+// MinTTL returns Options.MinTTL.
+func (m *Machine) MinTTL() int64 { return m.options.MinTTL }
+
 // Durable returns the index up to which the effects of entries would survive a power cut. Only one goroutine at a time
 // may call it.
 func (m *Machine) Durable() uint64 {

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +17,8 @@ import (
 type change struct {
 	Member
 	Promote bool `json:"isPromote,omitempty"`
+	// MaxLearners is the limit of the proposing member; 0 if it has logged none. Upstream and earlier versions ignore it.
+	MaxLearners int `json:"maxLearners,omitempty"`
 }
 
 // Add returns the change that adds m, as a voter or a learner.
@@ -25,6 +28,13 @@ func Add(m Member) (*raftpb.ConfChange, error) {
 		kind = raftpb.ConfChangeAddLearnerNode
 	}
 	return newChange(kind, change{Member: m})
+}
+
+// AddLearner returns the change that adds m as a learner, unless the cluster has maxLearners learners. The change
+// contains that limit, so a replay with another setting has the same result.
+func AddLearner(m Member, maxLearners int) (*raftpb.ConfChange, error) {
+	m.Learner = true
+	return newChange(raftpb.ConfChangeAddLearnerNode, change{Member: m, MaxLearners: maxLearners})
 }
 
 // Update returns the change that sets the peer URLs of a member.
@@ -52,7 +62,7 @@ func newChange(kind raftpb.ConfChangeType, context change) (*raftpb.ConfChange, 
 
 // Change decodes and validates the configuration change in the data of an entry. It returns the next view and the
 // change for raft. If the change is refused, its node id is 0 and err has the reason. If the data cannot be
-// decoded, next and c are nil. maxLearners bounds the learners of a cluster and must be the same on every member.
+// decoded, next and c are nil. maxLearners is the limit for a change that has none, and must be the same on every member.
 func (v *View) Change(data []byte, maxLearners int) (next *View, c *raftpb.ConfChange, err error) {
 	c = &raftpb.ConfChange{}
 	if err := proto.Unmarshal(data, c); err != nil {
@@ -92,7 +102,7 @@ func (v *View) Decide(c *raftpb.ConfChange, maxLearners int) (*View, error) {
 		return v.promote(id)
 	case t == raftpb.ConfChangeAddNode, t == raftpb.ConfChangeAddLearnerNode:
 		ch.Learner = t == raftpb.ConfChangeAddLearnerNode
-		return v.add(ch.Member, maxLearners)
+		return v.add(ch.Member, cmp.Or(ch.MaxLearners, maxLearners))
 	default:
 		return nil, fmt.Errorf("member: a configuration change of the unknown type %v", t)
 	}

@@ -60,6 +60,10 @@ func TestDecide(t *testing.T) {
 	require.Equal(t, []uint64{1, 3}, learning.ConfState().GetVoters())
 	require.Equal(t, []uint64{2}, learning.ConfState().GetLearners())
 	refuse(learning, errs.TooManyLearners)(Add(Member{ID: 4, PeerURLs: url("4"), Learner: true}))
+	c, err = AddLearner(Member{ID: 4, PeerURLs: url("4")}, 1)
+	require.NoError(t, err)
+	_, err = learning.Decide(c, 2)
+	require.ErrorIs(t, err, errs.TooManyLearners, "the limit in the change decides")
 
 	c, err = Promote(2)
 	grown, err := decide(learning, c, err)

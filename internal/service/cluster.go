@@ -66,10 +66,11 @@ func (s *Service) addMember(c *rpc.Call, urls []string, learner bool) {
 	}
 	added := member.Member{ID: s.c.Machine.View().Members.NewID(urls, time.Now().Unix()), PeerURLs: urls, Learner: learner}
 	allowed := s.mayAddVoter
+	change, err := member.Add(added)
 	if learner {
 		allowed = func() error { return s.mayAddLearner(added) }
+		change, err = member.AddLearner(added, s.c.Machine.MaxLearners())
 	}
-	change, err := member.Add(added)
 	s.proposeChange(c, change, err, allowed, func(v *member.View) bool {
 		// If another client adds a member with the same URLs in the same second, both members get the same ID.
 		one, ok := v.Get(added.ID)

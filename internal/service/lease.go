@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -48,8 +49,9 @@ func (s *Service) beginGrant(c *rpc.Call, id, ttl int64, caughtUp bool) {
 		err = errOrphans
 	}
 	payload := c.Payload()
-	if id == 0 && err == nil {
-		r := etcdserverpb.LeaseGrantRequest{ID: s.newLeaseID(), TTL: ttl}
+	// The log gets the TTL that is granted. Otherwise a replay with a lower election timeout would shorten the lease.
+	if least := s.c.Machine.MinTTL(); err == nil && (id == 0 || ttl < least) {
+		r := etcdserverpb.LeaseGrantRequest{ID: cmp.Or(id, s.newLeaseID()), TTL: max(ttl, least)}
 		payload, err = r.MarshalVT()
 	}
 	if err != nil {

@@ -33,8 +33,8 @@ func (s *Service) mayAddVoter() error {
 // connected voters would not form a quorum of the larger cluster. A cluster with a single voter may
 // always add a learner.
 //
-// It also checks --max-learners, to keep a refused learner out of the log: a replay with a higher limit
-// would accept it. The call has passed a read barrier, so the view has all acknowledged changes.
+// It also checks --max-learners, to keep a refused learner out of the log: upstream and earlier versions would accept
+// it in a replay with a higher limit. The call has passed a read barrier, so the view has all acknowledged changes.
 func (s *Service) mayAddLearner(m member.Member) error {
 	if s.c.Machine.View().Members.ExceedsLearners(m, s.c.Machine.MaxLearners()) {
 		return errs.TooManyLearners
