@@ -56,7 +56,6 @@ func (m *Machine) doPut(r *etcdserverpb.PutRequest, room *mvcc.Room, res *Result
 			return onDisk(err)
 		}
 		value = mvcc.Value(old)
-		m.copied += len(value)
 	}
 	if r.IgnoreLease {
 		lease, _ = m.keys.Exists(r.Key)

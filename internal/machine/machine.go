@@ -74,7 +74,6 @@ type Machine struct {
 	results []Result
 	judged  judged
 	room    mvcc.Room // limits the reads for the answer to the current request
-	copied  int       // bytes of the values that puts with ignore_value have copied in the running Apply
 
 	sweeps []sweep // compactions with a sweep that a caller may wait for
 	tally  Tally
@@ -216,9 +215,9 @@ type Answer struct {
 	Err    error
 }
 
-// batchCopies is the size of copied values at which a batch ends. A put with ignore_value is a small entry, but its
-// record stays in memory until the batch is committed.
-const batchCopies = 64 << 20
+// batchBytes is the size of changes at which a batch ends. A delete of a range, the end of a lease and a put with ignore_value
+// are small entries with large changes. These stay in memory until the commit, and the storage engine panics at 4 GiB.
+const batchBytes = 64 << 20
 
 // Apply applies committed entries, in order, as one batch, and publishes the new state. wanted reports whether a caller
 // waits for the answer to a request. entries must not be empty. The results may alias the data of the entries. An error
@@ -228,7 +227,6 @@ func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool) (*
 	defer m.batch.Discard()
 	// Results are handed out by pointer, so the slab must not grow.
 	m.results = make([]Result, 0, len(entries))
-	m.copied = 0
 	e := &m.effects
 	clear(e.Answers)
 	*e = Effects{Answers: e.Answers[:0]}
@@ -249,7 +247,7 @@ func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool) (*
 				return nil, fmt.Errorf("machine: entry %d: %w", entry.GetIndex(), err)
 			}
 		}
-		if e.Entries++; m.copied >= batchCopies {
+		if e.Entries++; m.keys.UnpublishedBytes() >= batchBytes {
 			break
 		}
 	}

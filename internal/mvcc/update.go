@@ -44,22 +44,23 @@ func (u *Update) Moves() []Move {
 //
 // Readers of published views do not see its changes.
 type Update struct {
-	keyspace  *Keyspace
-	revision  int64 // newest closed revision
-	sub       int64 // changes of the open entry so far
-	compacted int64
-	saved     int64    // the compacted revision in the store
-	changes   []Change // since the last Publish, in order
-	published []Change // the changes of the last Publish
-	moves     []Move   // since the last Moves
-	garbage   garbage
-	epochs    epochs
-	written   runningSum
-	entry     []byte // scratch buffer of Save
-	inUse     int64  // bytes of the records that no compaction has made garbage
-	swept     Swept
-	unhashed  bool       // see SkipHashes
-	later     []*Listing // listings that get their view at the next Publish
+	keyspace    *Keyspace
+	revision    int64 // newest closed revision
+	sub         int64 // changes of the open entry so far
+	recordBytes int   // of the unpublished changes
+	compacted   int64
+	saved       int64    // the compacted revision in the store
+	changes     []Change // since the last Publish, in order
+	published   []Change // the changes of the last Publish
+	moves       []Move   // since the last Moves
+	garbage     garbage
+	epochs      epochs
+	written     runningSum
+	entry       []byte // scratch buffer of Save
+	inUse       int64  // bytes of the records that no compaction has made garbage
+	swept       Swept
+	unhashed    bool       // see SkipHashes
+	later       []*Listing // listings that get their view at the next Publish
 }
 
 // Save writes the changes since the last Publish to b. The caller must commit b before Publish.
@@ -87,6 +88,19 @@ func (u *Update) Revision() int64 {
 
 // Pending returns how many changes the open entry has made.
 func (u *Update) Pending() int64 { return u.sub }
+
+// changeBytes is the approximate memory of a change without its record: the Change, its version, and its place in the store's batch.
+const changeBytes = 160
+
+// UnpublishedBytes returns the approximate memory of the changes since the last Publish.
+func (u *Update) UnpublishedBytes() int { return u.recordBytes + changeBytes*len(u.changes) }
+
+// note adds a change to the open entry.
+func (u *Update) note(c Change) {
+	u.changes = append(u.changes, c)
+	u.recordBytes += len(c.Record)
+	u.sub++
+}
 
 // InUse is like View.InUse, with the changes of the open entry.
 func (u *Update) InUse() int64 { return u.inUse }
@@ -123,7 +137,7 @@ func (u *Update) Publish() *View {
 		u.published = nil
 	}
 	clear(u.published)
-	u.changes, u.published = u.published[:0], u.changes
+	u.changes, u.published, u.recordBytes = u.published[:0], u.changes, 0
 	t := u.keyspace.writer.publish(u.revision)
 	u.expectHashes(t)
 	v := u.view(t)
@@ -195,8 +209,7 @@ func (u *Update) Put(key, val []byte, lease int64) {
 	if lease != was {
 		u.moves = append(u.moves, Move{view(kv[at : at+len(key)]), was, lease})
 	}
-	u.changes = append(u.changes, Change{Revision: v.revision(), Record: kv, key: view(kv[at : at+len(key)]), version: v})
-	u.sub++
+	u.note(Change{Revision: v.revision(), Record: kv, key: view(kv[at : at+len(key)]), version: v})
 }
 
 // hang links v, which is not visible yet, in front of old, and records the resulting garbage.
@@ -246,6 +259,5 @@ func (u *Update) delete(key string, old *version) {
 	if was := old.lease(); was != 0 {
 		u.moves = append(u.moves, Move{own, was, 0})
 	}
-	u.changes = append(u.changes, Change{Revision: v.revision(), Tombstone: true, Record: record, key: own, version: v})
-	u.sub++
+	u.note(Change{Revision: v.revision(), Tombstone: true, Record: record, key: own, version: v})
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -34,9 +35,33 @@ func TestApply_LimitsTheCopiedValuesOfABatch(t *testing.T) {
 		answered = append(answered, id)
 	})
 	require.NoError(t, err)
-	require.Equal(t, []int{17, 3}, batches)
+	require.Equal(t, []int{16, 4}, batches)
 	require.Equal(t, want, answered)
 	require.EqualValues(t, 20, s.View().Applied)
 	require.EqualValues(t, 21, s.View().Keys.Revision)
 	require.EqualValues(t, 2, s.Largest().Result.Revision, "no request has more changes than the first one")
+}
+
+// A member that catches up gets many deletes at once, although the client has sent them one by one.
+func TestApply_LimitsTheDeletedKeysOfABatch(t *testing.T) {
+	s := joining(t, 1, 1)
+	apply := func(request func(first byte) *etcdserverpb.InternalRaftRequest) (batches []int) {
+		var entries []*raftpb.Entry
+		for i := range byte(20) {
+			data, err := request(i).MarshalVT()
+			require.NoError(t, err)
+			entries = append(entries, &raftpb.Entry{Index: proto.Uint64(s.View().Applied + 1 + uint64(i)), Term: proto.Uint64(1), Data: data})
+		}
+		s.options.Applied = func(entries []*raftpb.Entry) { batches = append(batches, len(entries)) }
+		_, _, err := s.Apply(entries, func(uint64) bool { return false }, nil)
+		require.NoError(t, err)
+		return batches
+	}
+	apply(func(first byte) *etcdserverpb.InternalRaftRequest {
+		return &etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: bytes.Repeat([]byte{first}, 4<<20)}}
+	})
+	require.Equal(t, []int{16, 4}, apply(func(first byte) *etcdserverpb.InternalRaftRequest {
+		return &etcdserverpb.InternalRaftRequest{DeleteRange: &etcdserverpb.DeleteRangeRequest{Key: []byte{first}, RangeEnd: []byte{first + 1}}}
+	}))
+	require.EqualValues(t, 41, s.View().Keys.Revision)
 }
