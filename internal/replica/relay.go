@@ -14,7 +14,7 @@ import (
 // A leader that has lost its leadership without a transfer relays nothing. It was probably cut off or paused. Its
 // followers have then failed their proposals (orphans.go), and their clients have gone on to later writes.
 
-// maxRelayedBytes limits the proposals that are kept. Above it they are dropped.
+// maxRelayedBytes is the size of the kept proposals at which further ones are dropped. One request may be larger.
 const maxRelayedBytes = 16 << 20
 
 // relayed has the kept proposals of other members, in the order of their arrival.
@@ -43,7 +43,8 @@ func (r *Core) relay(m *raftpb.Message) {
 	if r.rejects(m) || !r.handsOver(m) && len(k.messages) == 0 && r.accepts(m) {
 		return
 	}
-	if size := proto.Size(m); k.bytes+size <= maxRelayedBytes {
+	if k.bytes < maxRelayedBytes {
+		size := proto.Size(m)
 		k.messages = append(k.messages, keptMessage{m, size, r.now + r.c.RequestTicks/2})
 		k.bytes += size
 	}

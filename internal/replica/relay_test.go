@@ -56,3 +56,15 @@ func TestRelay_OnlyAfterATransferOfTheLeadership(t *testing.T) {
 		})
 	}
 }
+
+func TestRelay_KeepsOneRequestAboveItsLimit(t *testing.T) {
+	core, _, _ := sendingSnapshot(t, 1000)
+	require.True(t, core.c.Node.TransferToBest())
+	for range 2 {
+		require.NoError(t, core.Receive(&raftpb.Message{
+			Type: raftpb.MsgProp.Enum(), From: proto.Uint64(3), To: proto.Uint64(1), Entries: []*raftpb.Entry{{Data: make([]byte, maxRelayedBytes+1)}},
+		}))
+		require.NoError(t, core.Turn())
+		require.Len(t, core.relayed.messages, 1)
+	}
+}
