@@ -99,7 +99,10 @@ type reader struct {
 	begun bool
 
 	snapshots []uint64
+	terms     []position // the first entry of each term in the log
 }
+
+type position struct{ index, term uint64 }
 
 // errTorn marks a record that looks partly written. In the last file it may be the end of the log; see checkEnd.
 var errTorn = errors.New("the record is incomplete")
@@ -289,38 +292,72 @@ func (r *reader) use(kind uint64, data []byte) error {
 		return proto.Unmarshal(data, l.HardState)
 	case snapshotRecord:
 		fields, err := numbers(data)
-		r.snapshots = append(r.snapshots, fields[1])
-		if fields[1] == r.after {
-			l.Term = fields[2]
-		}
+		r.snapshot(position{index: fields[1], term: fields[2]})
 		return err
 	}
 	return fmt.Errorf("it has the unknown type %d", kind)
 }
 
+// snapshot notes a snapshot. If the database includes it and the log has another term there, the snapshot came from a
+// leader. It has replaced the later entries, although they stay in the file.
+func (r *reader) snapshot(at position) {
+	r.snapshots = append(r.snapshots, at.index)
+	if term := r.termAt(at.index); at.index <= r.after && term != 0 && term != at.term {
+		r.overwrite(at)
+	}
+	if at.index == r.after {
+		r.log.Term = at.term
+	}
+}
+
+// termAt returns the term of the last entry at or below index, or 0 if there is none.
+func (r *reader) termAt(index uint64) uint64 {
+	for _, first := range slices.Backward(r.terms) {
+		if first.index <= index {
+			return first.term
+		}
+	}
+	return 0
+}
+
+// overwrite discards the entries at an index and above, and notes the new term of that index. The index must not leave a gap
+// in r.log.Entries.
+func (r *reader) overwrite(at position) {
+	l := r.log
+	for n := len(l.changes); n > 0 && l.changes[n-1].GetIndex() >= at.index; n-- {
+		l.changes = l.changes[:n-1]
+	}
+	for n := len(r.terms); n > 0 && r.terms[n-1].index >= at.index; n-- {
+		r.terms = r.terms[:n-1]
+	}
+	if r.termAt(at.index) != at.term {
+		r.terms = append(r.terms, at)
+	}
+	switch {
+	case at.index < r.after:
+		l.Entries, l.Term = nil, 0
+	case at.index == r.after:
+		l.Entries, l.Term = nil, at.term
+	default:
+		l.Entries = l.Entries[:at.index-r.after-1]
+	}
+}
+
 // entry adds an entry, and discards the existing entries at its index and above.
 func (r *reader) entry(e *raftpb.Entry) error {
 	index := e.GetIndex()
-	for n := len(r.log.changes); n > 0 && r.log.changes[n-1].GetIndex() >= index; n-- {
-		r.log.changes = r.log.changes[:n-1]
+	if last := r.after + uint64(len(r.log.Entries)); index > last && index-last > 1 {
+		return fmt.Errorf("entry %d follows entry %d", index, last)
 	}
+	r.overwrite(position{index, e.GetTerm()})
 	if e.GetType() == raftpb.EntryConfChange {
 		r.log.changes = append(r.log.changes, e)
 	} else if writesV2Key(e.GetData()) {
 		r.log.v2Keys = true
 	}
-	if index <= r.after {
-		r.log.Entries, r.log.Term = nil, 0
-		if index == r.after {
-			r.log.Term = e.GetTerm()
-		}
-		return nil
+	if index > r.after {
+		r.log.Entries = append(r.log.Entries, e)
 	}
-	have := uint64(len(r.log.Entries))
-	if index > r.after+have+1 {
-		return fmt.Errorf("entry %d follows entry %d", index, r.after+have)
-	}
-	r.log.Entries = append(r.log.Entries[:index-r.after-1], e)
 	return nil
 }
 

@@ -106,3 +106,30 @@ func TestReadLog_TornEndAfterUnsyncedCommits(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, log.Entries)
 }
+
+// The log has the entries 1 to 5 of term 3, and then a snapshot at entry 2.
+func TestReadLog_ASnapshotOfAnotherTermDiscardsLaterEntries(t *testing.T) {
+	for name, c := range map[string]struct {
+		snapshotTerm, after, term uint64
+		entries                   int
+	}{
+		"the member's own snapshot":      {snapshotTerm: 3, after: 2, term: 3, entries: 3},
+		"a later term":                   {snapshotTerm: 4, after: 2, term: 4},
+		"an earlier term":                {snapshotTerm: 2, after: 2, term: 2},
+		"a database after the snapshot":  {snapshotTerm: 4, after: 3},
+		"a database before the snapshot": {snapshotTerm: 4, after: 1, term: 3, entries: 4},
+	} {
+		var w writer
+		w.record(sumRecord, nil)
+		for index := uint64(1); index <= 5; index++ {
+			require.NoError(t, w.message(entryRecord, &raftpb.Entry{Index: &index, Term: proto.Uint64(3)}))
+		}
+		w.record(snapshotRecord, appendNumbers(nil, 2, c.snapshotTerm))
+		fs := disk.New()
+		require.NoError(t, fs.WriteFile("0000000000000000-0000000000000000.wal", w.b))
+		log, err := ReadLog(fs, ".", c.after)
+		require.NoError(t, err)
+		require.Len(t, log.Entries, c.entries, name)
+		require.Equal(t, c.term, log.Term, name)
+	}
+}
