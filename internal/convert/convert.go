@@ -267,17 +267,16 @@ func (c *conversion) convert() (err error) {
 		c.Logger.Warn("keys were written with the API v2; they are not converted, and stay only in the old data")
 	}
 	fill := func(to *store.Store) (store.Applied, error) {
+		var clusterVersion string
 		a, err := file.Convert(to, func(v *member.View) error {
+			clusterVersion = v.Version
 			if err := c.correctMembers(v, file, log); err != nil {
 				return err
 			}
 			return checkTail(v, enabled, log.Entries)
 		})
-		// Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index or
-		// another cluster. If the log has not committed the entry, a later leader may have replaced it. No term of this cluster is
-		// above that of the HardState.
-		if a.Term < log.Term || log.Term != 0 && (log.Committed >= a.Index || a.Term > log.HardState.GetTerm()) {
-			a.Term = log.Term
+		if err == nil {
+			a.Term, err = appliedTerm(a, clusterVersion, log)
 		}
 		return a, err
 	}
@@ -295,6 +294,23 @@ func (c *conversion) convert() (err error) {
 	}
 	c.Logger.Info("converted the data of upstream's etcd", zap.Duration("took", time.Since(began)))
 	return nil
+}
+
+// appliedTerm returns the term of the last entry of a database. It fails if the term is unknown: with too low a term,
+// the member would vote for candidates that lack acknowledged writes.
+//
+// Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index or
+// another cluster. If the log has not committed the entry, a later leader may have replaced it. No term of this cluster is
+// above that of the HardState.
+func appliedTerm(a store.Applied, clusterVersion string, log *upstream.Log) (uint64, error) {
+	implausible := a.Term == 0 || a.Term > log.HardState.GetTerm()
+	switch {
+	case log.Term == 0 && (implausible || clusterVersion < "3.5"):
+		return 0, fmt.Errorf("the log lacks entry %d, the last one of the database, as after a power cut: %s", a.Index, advice)
+	case log.Term != 0 && (implausible || a.Term < log.Term || log.Committed >= a.Index):
+		return log.Term, nil
+	}
+	return a.Term, nil
 }
 
 // correctMembers makes the members of a database agree with its log; see member.View.Follow.

@@ -428,3 +428,24 @@ func TestFromUpstream_RefusesConvertedDataWithoutARecord(t *testing.T) {
 	require.NoError(t, convert(fs))
 	require.EqualValues(t, 43, open(t, fs).View().Keys.Revision)
 }
+
+// The database has the term 2, and its last entry is not in the log.
+func TestFromUpstream_RefusesAnUnknownTerm(t *testing.T) {
+	for _, c := range []struct {
+		version  string
+		hardTerm uint64
+		refused  bool
+	}{{"3.4.0", 5, true}, {"3.7.0", 5, false}, {"3.7.0", 1, true}} {
+		fs := left(t, "stopped")
+		require.NoError(t, convert(fs))
+		require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, c.version))
+		short := &upstream.Log{ClusterID: 1, MemberID: 1, HardState: &raftpb.HardState{Term: &c.hardTerm}}
+		require.NoError(t, upstream.WriteLog(fs, "data/member/wal", short, nil))
+		if err := convert(fs); c.refused {
+			require.ErrorContains(t, err, advice, c)
+		} else {
+			require.NoError(t, err)
+			require.EqualValues(t, 2, open(t, fs).Data.Applied.Term)
+		}
+	}
+}

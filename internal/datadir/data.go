@@ -356,8 +356,11 @@ func continueLog(o wal.Options, from wal.Position, begin *Beginning) error {
 	if err != nil {
 		return err
 	}
-	if len(begin.Entries) > 0 || begin.HardState != nil {
-		err = l.Append(wal.Batch{Entries: begin.Entries, HardState: begin.HardState})
+	for i := 0; i < len(begin.Entries) && err == nil; i++ { // together they may exceed wal.MaxBatchBytes
+		err = l.Append(wal.Batch{Entries: begin.Entries[i : i+1]})
+	}
+	if err == nil {
+		err = l.Append(wal.Batch{HardState: begin.HardState})
 	}
 	if err == nil {
 		err = l.Sync()
