@@ -46,6 +46,10 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 		return err
 	}
 	t.log.Info("starting defragment", zap.Uint64("current-db-size-bytes", before))
+	if commit := d.Recovered.HardState.GetCommit(); commit > d.Applied.Index {
+		t.log.Warn("the last entries are only in the log, so their compactions free no space: start the member and stop it with SIGTERM first",
+			zap.Uint64("log-entries", commit-d.Applied.Index))
+	}
 	if err := countAndSweep(d); err != nil {
 		return err
 	}

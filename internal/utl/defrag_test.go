@@ -1,6 +1,7 @@
 package utl
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -9,6 +10,8 @@ import (
 
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/mvcc"
+	"etcd.alt/internal/space"
+	"etcd.alt/test/smalldisk"
 )
 
 // withKeys opens a data directory for the duration of use.
@@ -52,8 +55,30 @@ func TestDefrag_FinishesACompactionAndKeepsFilesWithoutGarbage(t *testing.T) {
 	segments, err := filepath.Glob(filepath.Join(dir, "member", "*", "*.seg"))
 	require.NoError(t, err)
 	require.NotEmpty(t, segments)
-	run(t, 0, "defrag", "--data-dir", dir)
+	_, errs := run(t, 0, "defrag", "--data-dir", dir)
+	require.NotContains(t, errs, onlyInTheLog)
 	for _, path := range segments {
 		require.FileExists(t, path)
 	}
+}
+
+const onlyInTheLog = "only in the log"
+
+func TestDefrag_WarnsOfEntriesThatAreNotApplied(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	stopped(t, dir, "")
+	_, errs := run(t, 0, "defrag", "--data-dir", dir)
+	require.Contains(t, errs, onlyInTheLog)
+}
+
+func TestDefrag_DeletesTheReserveOnAFullDisk(t *testing.T) {
+	smalldisk.Run(t, 128, func(t *testing.T, disk string) {
+		dir := filepath.Join(disk, "data")
+		stopped(t, dir, "")
+		reserve := filepath.Join(dir, space.ReserveFile)
+		require.NoError(t, os.WriteFile(reserve, make([]byte, 4<<20), 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(disk, "ballast"), make([]byte, smalldisk.Free(t, disk)), 0o600))
+		run(t, 0, "defrag", "--data-dir", dir)
+		require.NoFileExists(t, reserve)
+	})
 }
