@@ -2,7 +2,9 @@ package machine
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
@@ -14,18 +16,17 @@ import (
 	"etcd.alt/test/sim/disk"
 )
 
-// A physical compaction is done when its own records are deleted. Later compactions
-// do not delay it.
-func TestCompaction_IsNotDelayedByLaterOnes(t *testing.T) {
+// emptyMachine returns a machine, and a function that applies one request to it.
+func emptyMachine(t *testing.T) (*Machine, func(*etcdserverpb.InternalRaftRequest) *Result) {
 	s, err := store.Open(store.Options{FS: disk.New(), Dir: "store"})
 	require.NoError(t, err)
-	defer s.Close()
+	t.Cleanup(func() { s.Close() })
 	u, err := mvcc.Load(s, 1, 1)
 	require.NoError(t, err)
 	m, err := New(s, u, Options{MaxLearners: 1})
 	require.NoError(t, err)
 	var index uint64
-	apply := func(r *etcdserverpb.InternalRaftRequest) *Result {
+	return m, func(r *etcdserverpb.InternalRaftRequest) *Result {
 		index++
 		r.Header = &etcdserverpb.RequestHeader{ID: index}
 		data, err := r.MarshalVT()
@@ -35,6 +36,12 @@ func TestCompaction_IsNotDelayedByLaterOnes(t *testing.T) {
 		require.NoError(t, e.Answers[0].Err)
 		return e.Answers[0].Result
 	}
+}
+
+// A physical compaction is done when its own records are deleted. Later compactions
+// do not delay it.
+func TestCompaction_IsNotDelayedByLaterOnes(t *testing.T) {
+	m, apply := emptyMachine(t)
 	put := func(i int) int64 {
 		return apply(&etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: fmt.Appendf(nil, "%d", i%1000)}}).Revision
 	}
@@ -58,4 +65,27 @@ func TestCompaction_IsNotDelayedByLaterOnes(t *testing.T) {
 		}
 	}
 	t.Fatal("the first compaction is not done")
+}
+
+// An idle member must not keep the index from before a sweep or a snapshot.
+func TestMachine_KeepsNoOldView(t *testing.T) {
+	m, apply := emptyMachine(t)
+	apply(&etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("k")}})
+	apply(&etcdserverpb.InternalRaftRequest{Compaction: &etcdserverpb.CompactionRequest{Revision: 2}})
+	old := weak.Make(m.View().Keys)
+	for m.SweepDue() {
+		_, err := m.Sweep()
+		require.NoError(t, err)
+	}
+	runtime.GC()
+	require.True(t, old.Value() == nil, "after a sweep")
+
+	result := weak.Make(apply(&etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("k")}}))
+	other, _ := emptyMachine(t)
+	loaded, err := Load(other.store, other.keys)
+	require.NoError(t, err)
+	m.Replace(loaded)
+	runtime.GC()
+	require.True(t, result.Value() == nil, "a result may have a listing of the replaced state")
+	runtime.KeepAlive(m)
 }

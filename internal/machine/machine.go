@@ -155,7 +155,7 @@ func (m *Machine) Replace(l *Loaded) {
 	for _, sweep := range m.sweeps {
 		close(sweep.done)
 	}
-	m.sweeps = nil
+	m.sweeps, m.effects, m.results, m.judged = nil, Effects{}, nil, judged{} // they would keep the old state in memory
 	m.publish(l.applied)
 }
 
@@ -185,12 +185,10 @@ func (m *Machine) Busy() bool { return m.store.MayStall() }
 // Flush makes the store write its memory to disk, and does not wait for that.
 func (m *Machine) Flush() error { return m.store.StartFlush() }
 
-// Effects has the results of a batch of entries. It is valid until the next Apply.
+// Effects has the results of a batch of entries. It is valid until the next Apply or Replace.
 type Effects struct {
 	// Entries is the number of entries that were applied. The caller passes the others to the next Apply.
 	Entries int
-	// View is the published state.
-	View *View
 	// Changes has the new versions of keys, in order. Their records may be kept.
 	Changes []mvcc.Change
 	// Leases has the changes of leases, in order. They may be kept.
@@ -256,7 +254,7 @@ func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool) (*
 	if err := m.commit(last.GetIndex(), last.GetTerm(), e.Conf); err != nil {
 		return nil, err
 	}
-	e.View, e.Changes = m.View(), m.keys.Changes()
+	e.Changes = m.keys.Changes()
 	return e, nil
 }
 

@@ -525,5 +525,8 @@ func TestMoves_LongListIsReleased(t *testing.T) {
 	u.End()
 	require.Len(t, u.Moves(), mostSpareChanges+1)
 	require.Zero(t, cap(u.moves))
+	commit(t, s, u)
+	require.Len(t, u.Changes(), mostSpareChanges+1)
+	require.Zero(t, cap(u.published), "the same holds for changes")
 	require.NoError(t, s.Close())
 }

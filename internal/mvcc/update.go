@@ -119,11 +119,17 @@ func (u *Update) End() int64 {
 const mostSpareChanges = 1 << 14
 
 // Changes returns the changes of the last Publish, in order. The slice is valid until the next
-// Publish; the records may be kept.
-func (u *Update) Changes() []Change { return u.published }
+// Publish; the records may be kept. Call it once for each Publish: the Update keeps no long list.
+func (u *Update) Changes() []Change {
+	changes := u.published
+	if cap(changes) > mostSpareChanges {
+		u.published = nil
+	}
+	return changes
+}
 
 // Publish returns the view after all closed entries. The changes must be in the store by now.
-// Changes returns them until the next Publish.
+// Changes returns them.
 func (u *Update) Publish() *View {
 	u.written.add(u.changes)
 	u.keyspace.cache.follow(u.inUse)

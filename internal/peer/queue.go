@@ -86,7 +86,6 @@ func (q *queue) signal() {
 // take returns all queued messages, and false if the queue is closed or sealed. The queue reuses the slice
 // spare for later messages.
 func (q *queue) take(spare []item) ([]item, bool) {
-	clear(spare)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	items := q.mu.items
@@ -94,12 +93,13 @@ func (q *queue) take(spare []item) ([]item, bool) {
 	return items, !q.mu.closed
 }
 
-// done releases the room of messages that were taken.
+// done releases the room of messages that were taken, and clears items. An idle stream would otherwise keep their entries.
 func (q *queue) done(items []item) {
 	bytes := 0
 	for _, i := range items {
 		bytes += i.size
 	}
+	clear(items)
 	q.mu.Lock()
 	q.mu.count -= len(items)
 	q.mu.bytes -= bytes

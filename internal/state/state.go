@@ -125,6 +125,7 @@ func (s *State) Largest() machine.Largest { return s.largest }
 // announce passes the effects of a batch of entries to the watchers, to the callbacks of the options, and then to the callers.
 func (s *State) announce(entries []*raftpb.Entry, e *machine.Effects, done func(id uint64, result any, err error)) {
 	s.Watch.Take(e.Changes)
+	e.Changes = nil // the machine keeps e until the next batch
 	if s.options.Applied != nil {
 		s.options.Applied(entries)
 	}
@@ -209,6 +210,7 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 		return err
 	}
 	s.Machine.Replace(loaded)
+	s.largest = machine.Largest{} // its result may keep the old state in memory
 	s.Watch.Replaced()
 	s.Data.Retire(old, s.options.Failed)
 	return nil

@@ -39,12 +39,17 @@ const (
 
 func (b *batch) reset(number uint64) {
 	b.number, b.bytes, b.incomplete = number, 0, false
+	b.release()
+}
+
+// release drops the events and their watchers, and the buffers if they are large.
+func (b *batch) release() {
 	clear(b.events)
 	clear(b.watchers)
 	clear(b.streams)
 	b.events, b.matches, b.watchers, b.streams, b.arena = b.events[:0], b.matches[:0], b.watchers[:0], b.streams[:0], b.arena[:0]
 	if cap(b.arena)+cap(b.out)+8*cap(b.matches) > keepArena {
-		*b = batch{number: number}
+		b.events, b.matches, b.watchers, b.streams, b.arena, b.out = nil, nil, nil, nil, nil, nil
 	}
 }
 

@@ -199,7 +199,8 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 	h.mu.batches++
 	b := &h.batch
 	b.reset(h.mu.batches)
-	waiting := 0 // index of the first stream that was not flushed yet
+	defer b.release() // the events keep all changes in memory, and without watchers no next batch comes
+	waiting := 0      // index of the first stream that was not flushed yet
 	if h.collectLocked(changes) && h.completeLocked() {
 		for i, s := range b.streams {
 			if h.offered >= flushBytes {

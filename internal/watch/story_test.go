@@ -331,3 +331,16 @@ func TestCompaction_KeepsDeletionsAtItsRevision(t *testing.T) {
 	r.settle()
 	require.Equal(t, []string{"0@5 a=@4(deleted)"}, hear(late))
 }
+
+func TestHub_KeepsNoDeliveredEvents(t *testing.T) {
+	r := newRig(t)
+	s, stream := r.client(1000)
+	stream.Create(Request{Key: []byte("a")})
+	r.update.Put([]byte("a"), nil, 0)
+	r.update.End()
+	r.commit()
+	r.settle()
+	require.True(t, s.read().Created)
+	require.Len(t, s.read().Events, 1)
+	require.Empty(t, r.hub.batch.events)
+}
