@@ -43,9 +43,9 @@ func (m *Member) startArchive() error {
 }
 
 // archiveBase returns a snapshot of the state for the archive. It fails if the alarm CORRUPT is raised for this member.
-// It first waits for the replay of the log: an earlier state may lack that alarm, or lie before a gap in the archive.
+// It first waits until the member is ready: an earlier state may lack that alarm, or lie before a gap in the archive.
 func (m *Member) archiveBase() (archive.Snapshot, error) {
-	if err := m.await(context.Background(), m.replayed); err != nil {
+	if err := m.await(context.Background(), m.ready); err != nil {
 		return nil, err
 	}
 	self := member.Alarm{MemberID: m.state.Data.Identity.MemberID, Type: etcdserverpb.AlarmType_CORRUPT}

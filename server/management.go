@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -35,15 +36,25 @@ func (p *peers) handler() http.Handler {
 }
 
 // afterReplay delays requests until the log is replayed. An earlier state may lack an alarm, or the record that a member has
-// started. A member that has lost its data would then start again, and vote.
+// started. A member that has lost its data would then start again, and vote. Entries above the commit index on disk need a leader, so
+// they may still be missing.
+//
+// A list in which all members have started is sent at once. It can only refuse such a member, which waits for newTimeout at most.
 func (p *peers) afterReplay(pages http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := p.m.await(r.Context(), p.m.replayed); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
+		if r.URL.Path != "/members" || !allStarted(p.m.state.View().Members.Members) {
+			if err := p.m.await(r.Context(), p.m.replayed); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+				return
+			}
 		}
 		pages.ServeHTTP(w, r)
 	})
+}
+
+// allStarted reports whether there are members, and each has published its client URLs.
+func allStarted(members []member.Member) bool {
+	return len(members) > 0 && !slices.ContainsFunc(members, func(m member.Member) bool { return len(m.ClientURLs) == 0 })
 }
 
 func clusterVersion(v *member.View) string {

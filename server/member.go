@@ -71,7 +71,7 @@ type Member struct {
 	background sync.WaitGroup // the periodic routines and the accept loops
 	stopTicks  chan struct{}
 	replayed   chan struct{}           // closed when the committed entries of the log are applied
-	ready      chan struct{}           // closed when the log is replayed and a leader is known
+	ready      chan struct{}           // closed after replica.Core.Serving
 	abandon    context.CancelCauseFunc // cancels start
 	failed     chan error              // of capacity 1: why the member cannot go on
 	broken     chan struct{}           // closed at the first failure

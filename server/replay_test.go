@@ -3,6 +3,8 @@ package server
 import (
 	"errors"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"testing"
@@ -66,6 +68,7 @@ func TestReplay_PrecedesTheFirstMemberList(t *testing.T) {
 	t.Parallel()
 	c, moved := clusterOf(t, 1)[0], []string{"http://127.0.0.1:1"}
 	m := start(t, c)
+	closeUnflushed(t, m)
 	killAfter(t, m, updateEntry(t, m, moved))
 
 	first := make(chan said, 1)
@@ -84,6 +87,18 @@ func TestReplay_PrecedesTheFirstMemberList(t *testing.T) {
 	answer := <-first
 	require.NoError(t, answer.err)
 	require.Equal(t, [][]string{moved}, peerURLsOf(answer.members))
+}
+
+func TestReplay_DoesNotDelayAListOfStartedMembers(t *testing.T) {
+	t.Parallel()
+	replaying := &Member{state: start(t, testConfig(t)).state, stopTicks: make(chan struct{})}
+	close(replaying.stopTicks) // ends the requests that wait
+	pages := (&peers{m: replaying}).afterReplay(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	for path, want := range map[string]int{"/members": http.StatusOK, "/members/state": http.StatusServiceUnavailable} {
+		w := httptest.NewRecorder()
+		pages.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+		require.Equal(t, want, w.Code, path)
+	}
 }
 
 func TestReplay_PrecedesTheFirstBaseOfTheArchive(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"etcd.alt/api/errs"
 )
 
-// waitServing waits until the log is replayed and a leader is known. It closes m.replayed and then m.ready.
+// waitServing waits until the replica may serve clients. It closes m.replayed and then m.ready.
 func (m *Member) waitServing(ctx context.Context) error {
 	if err := m.waitReplica(ctx, m.replica.Replayed()); err != nil {
 		return err
@@ -71,6 +71,8 @@ func (m *Member) sayWaiting() {
 		fields = append(fields, zap.Uint64("last-term", s.LastTerm), zap.Uint64("last-index", s.LastIndex))
 	case !s.Agrees:
 		why = "the leader has not shown yet that it has all that this member has committed"
+	case s.Applied == s.Commit:
+		why = "the last entries of the log are not committed"
 	}
 	m.logger.Warn("clients are not served yet: "+why, fields...)
 }
