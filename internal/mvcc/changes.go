@@ -88,7 +88,7 @@ func (v *View) Previous(c *Change) ([]byte, error) {
 	if head == nil {
 		head = v.tree.get(c.key)
 	}
-	old := head.liveAt(before)
+	old := v.at(c.key, head, before)
 	if old == nil {
 		return nil, nil
 	}

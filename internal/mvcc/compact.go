@@ -180,6 +180,7 @@ func (u *Update) Sweep(b *store.Batch, n int) (more bool, err error) {
 	if !g.due(front.revision) {
 		g.compactions = g.compactions[1:]
 		u.swept.Compactions++
+		u.keyspace.shortcuts.reset()
 		more = len(g.compactions) > 0
 	}
 	return more, nil

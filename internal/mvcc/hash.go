@@ -135,7 +135,7 @@ func (v *View) anyLive(revision int64) bool {
 		return v.tree.len() > net
 	}
 	found := false
-	v.tree.ascend("", func(_ string, head *version) bool {
+	v.tree.each(func(_ string, head *version) bool {
 		found = head.liveAt(revision) != nil
 		return !found
 	})

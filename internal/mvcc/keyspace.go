@@ -24,6 +24,9 @@ type Keyspace struct {
 	pins     pins
 	hashes   hashes
 	turns    chan struct{} // semaphore for lists that read the disk; see takeTurn
+
+	shortcuts  shortcuts
+	pageCounts pageCounts
 }
 
 // compactedMeta is the name of the store's record of the compacted revision, which has 8 bytes,

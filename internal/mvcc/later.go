@@ -36,7 +36,7 @@ func (r *Room) take(n int64) bool {
 // seek returns the live version of a key at rev, or nil. It subtracts one visit for each newer version, and reports
 // whether the visits were enough: a key may have millions of versions.
 func (r *Room) seek(head *version, rev int64) (*version, bool) {
-	for ; head != nil && head.main > rev; head = head.older.Load() {
+	for ; head.after(rev); head = head.older.Load() {
 		if r.Visits <= 0 {
 			return nil, false
 		}
@@ -70,10 +70,7 @@ func (v *View) Fits(q *etcdserverpb.RangeRequest, room *Room) bool {
 		most = q.Limit
 	}
 	fits := true
-	v.tree.ascend(s.lo, func(key string, head *version) bool {
-		if !s.open && key >= s.hi {
-			return false
-		}
+	v.tree.ascend(s, rev, func(key string, head *version) bool {
 		ver, ok := left.seek(head, rev)
 		if ver != nil {
 			most--
@@ -99,27 +96,18 @@ func (v *View) AnswerBytes(q *etcdserverpb.RangeRequest, most int64) int64 {
 		rev = q.Revision
 	}
 	var keys, all, largest, bound int64
-	add := func(key string, head *version) bool {
-		ver := head.liveAt(rev)
-		if ver == nil || outside(q, ver) {
-			return true
-		}
-		size := int64(ver.size)
+	v.eachMatch(newSpan(q.Key, q.RangeEnd), rev, q, func(f found) bool {
+		size := int64(f.version.size)
 		if q.KeysOnly {
-			size = int64(len(key) + maxKeyValueOverhead)
+			size = int64(len(f.key) + maxKeyValueOverhead)
 		}
 		keys, all, largest = keys+1, all+size, max(largest, size)
 		if bound = all; q.Limit <= 0 || keys <= q.Limit {
 			return bound <= most
 		}
 		bound = min(all, q.Limit*largest) // the order decides which keys are in the answer
-		return bound <= most && !natural(q)
-	}
-	if s := newSpan(q.Key, q.RangeEnd); s.ranged {
-		v.tree.ascend(s.lo, func(key string, head *version) bool { return (s.open || key < s.hi) && add(key, head) })
-	} else {
-		add(s.lo, v.tree.get(s.lo))
-	}
+		return bound <= most && !endsAtLimit(q)
+	})
 	return bound
 }
 
@@ -137,7 +125,7 @@ func sizeFor(q *etcdserverpb.RangeRequest, key string, v *version) int64 {
 // Held returns about how many bytes the list of a request takes in memory if it has no limit. It
 // is 0 if the request only counts, or neither sorts nor filters.
 func (v *View) Held(q *etcdserverpb.RangeRequest) int64 {
-	if q.CountOnly || natural(q) && q.SortTarget == etcdserverpb.RangeRequest_KEY {
+	if q.CountOnly || natural(q) && byKey(q) {
 		return 0
 	}
 	rev := v.Revision

@@ -185,12 +185,12 @@ func (l *Listing) measure(budget int) error {
 	l.measured = true
 	v, r := l.view, l.request
 	if !l.counted {
-		l.Count = int64(v.count(l.span, l.revision))
+		l.Count = int64(v.countPage(l.span, l.revision))
 	}
 	if r.CountOnly {
 		return nil
 	}
-	if natural(r) && r.SortTarget == etcdserverpb.RangeRequest_KEY {
+	if natural(r) && byKey(r) {
 		l.walked = true
 		l.More = r.Limit > 0 && l.Count > r.Limit
 		return l.walk(func(f found) error {

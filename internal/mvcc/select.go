@@ -10,21 +10,41 @@ import (
 )
 
 // eachLive calls fn for the live keys of span at rev, in key order, until fn returns false.
-func (v *View) eachLive(s span, rev int64, fn func(found) bool) {
-	if !s.ranged {
-		if ver := v.at(v.tree.get(s.lo), rev); ver != nil {
-			fn(found{key: s.lo, version: ver})
-		}
-		return
-	}
-	v.tree.ascend(s.lo, func(key string, head *version) bool {
-		if !s.open && key >= s.hi {
-			return false
-		}
-		ver := v.at(head, rev)
+func (v *View) eachLive(s span, rev int64, fn func(found) bool) { v.walkLive(s, rev, false, fn) }
+
+// walkLive is like eachLive, in either direction.
+func (v *View) walkLive(s span, rev int64, reverse bool, fn func(found) bool) {
+	visit := func(key string, head *version) bool {
+		ver := v.at(key, head, rev)
 		return ver == nil || fn(found{key: key, version: ver})
-	})
+	}
+	since := rev
+	if v.before != 0 {
+		since-- // the view may show keys that revision rev has deleted
+	}
+	switch {
+	case !s.ranged:
+		visit(s.lo, v.tree.get(s.lo))
+	case reverse:
+		v.tree.descend(s, since, visit)
+	default:
+		v.tree.ascend(s, since, visit)
+	}
 }
+
+// eachMatch calls fn for the live keys of span at rev that pass the filter of a request, until fn returns false. The keys
+// come in key order, or in reverse if the request is backward.
+func (v *View) eachMatch(s span, rev int64, r *etcdserverpb.RangeRequest, fn func(found) bool) {
+	v.walkLive(s, rev, backward(r), func(f found) bool { return outside(r, f.version) || fn(f) })
+}
+
+// backward reports whether a request sorts by descending keys.
+func backward(r *etcdserverpb.RangeRequest) bool {
+	return byKey(r) && r.SortOrder == etcdserverpb.RangeRequest_DESCEND
+}
+
+// endsAtLimit reports whether the first keys from eachMatch decide the answer to a request with a limit.
+func endsAtLimit(r *etcdserverpb.RangeRequest) bool { return byKey(r) || natural(r) }
 
 // collect returns the live keys of span at rev, in key order.
 func (v *View) collect(s span, rev int64) (list []found) {
@@ -40,7 +60,7 @@ func mostCandidates(r *etcdserverpb.RangeRequest) int64 {
 	switch {
 	case r.Limit <= 0 || r.Limit > math.MaxInt32:
 		return math.MaxInt64
-	case natural(r):
+	case endsAtLimit(r):
 		return r.Limit + 1
 	case r.SortTarget == etcdserverpb.RangeRequest_VALUE:
 		return math.MaxInt64 // the index has no values
@@ -48,18 +68,15 @@ func mostCandidates(r *etcdserverpb.RangeRequest) int64 {
 	return 2 * (r.Limit + 1)
 }
 
-// candidates returns live keys of span at rev that pass the filter of a request, in key order. They
+// candidates returns keys from eachMatch, in its order. They
 // include the keys of the answer, and one more if the limit cuts the answer.
 func (v *View) candidates(s span, rev int64, r *etcdserverpb.RangeRequest) (list []found) {
 	most := mostCandidates(r)
-	v.eachLive(s, rev, func(f found) bool {
-		if outside(r, f.version) {
-			return true
-		}
+	v.eachMatch(s, rev, r, func(f found) bool {
 		if list = append(list, f); int64(len(list)) < most {
 			return true
 		}
-		if natural(r) {
+		if endsAtLimit(r) {
 			return false
 		}
 		order(list, r)
@@ -78,7 +95,7 @@ func outside(r *etcdserverpb.RangeRequest, v *version) bool {
 		(r.MaxCreateRevision != 0 && v.create > r.MaxCreateRevision)
 }
 
-// order sorts list as requested. The list is in key order, and equal elements stay in that
+// order sorts list as requested. The list is in the order of eachMatch, and equal elements stay in that
 // order.
 func order(list []found, r *etcdserverpb.RangeRequest) {
 	var by func(a, b found) int
@@ -92,9 +109,6 @@ func order(list []found, r *etcdserverpb.RangeRequest) {
 	case etcdserverpb.RangeRequest_VALUE:
 		by = func(a, b found) int { return bytes.Compare(Value(a.kv), Value(b.kv)) }
 	default:
-		if r.SortOrder == etcdserverpb.RangeRequest_DESCEND {
-			slices.Reverse(list)
-		}
 		return
 	}
 	if r.SortOrder == etcdserverpb.RangeRequest_DESCEND {

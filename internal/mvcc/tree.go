@@ -18,6 +18,8 @@ const (
 type node struct {
 	gen  uint64
 	live int // the number of keys in the subtree that are live at the tree's revision
+	// settled is a revision after which no key of the subtree was created or deleted. So live holds for all revisions from it on.
+	settled int64
 	// keys has the keys of a leaf, in the order of its slots, like heads. In an inner node it has sorted lower
 	// bounds: no key in the subtree kids[i] is less than the i-th bound. The first bound is not used.
 	keys keys
@@ -99,30 +101,6 @@ func (t tree) below(key string) int {
 	return total
 }
 
-// ascend calls fn for each key from lo on, in key order, with its newest version, until fn returns false.
-// Deleted keys are included. The keys alias the tree's memory; those of a published tree never change.
-func (t tree) ascend(lo string, fn func(key string, head *version) bool) { t.root.ascend(lo, fn) }
-
-func (n *node) ascend(lo string, fn func(string, *version) bool) bool {
-	if n.leaf() {
-		for i := n.rank(lo); i < n.keys.len(); i++ {
-			if i%fetchedHeads == 0 {
-				n.fetchHeads(i)
-			}
-			if !fn(n.key(i), n.head(i)) {
-				return false
-			}
-		}
-		return true
-	}
-	for i := n.child(lo); i < len(n.kids); i++ {
-		if !n.kids[i].ascend(lo, fn) {
-			return false
-		}
-	}
-	return true
-}
-
 // writer changes a tree. It copies nodes that a published tree needs.
 type writer struct {
 	root *node
@@ -170,24 +148,32 @@ func (w *writer) part(n *node, begin, end int) *node {
 	return c
 }
 
-// sum recomputes the live count of n from its children, or from its heads if n is a leaf.
+// sum recomputes the fields live and settled of n from its children, or from its heads if n is a leaf.
 func (n *node) sum() {
-	n.live = 0
+	n.live, n.settled = 0, 0
 	for _, k := range n.kids {
-		n.live += k.live
+		n.note(k.live, k.settled)
 	}
 	for _, v := range n.heads {
-		if v.live() {
-			n.live++
-		}
+		n.noteKey(v)
 	}
 }
 
-// add adds delta to the live counts on the path to an existing key.
-func (w *writer) add(key string, delta int) {
+// note adds delta to the live count of n, for changes up to revision main.
+func (n *node) note(delta int, main int64) { n.live, n.settled = n.live+delta, max(n.settled, main) }
+
+// noteKey counts a key with the newest version head.
+func (n *node) noteKey(head *version) {
+	if n.note(0, head.main); head.live() {
+		n.live++
+	}
+}
+
+// add adds delta to the live counts on the path to an existing key, which was created or deleted at revision main.
+func (w *writer) add(key string, delta int, main int64) {
 	w.root = w.own(w.root)
 	for n := w.root; ; {
-		n.live += delta
+		n.note(delta, main)
 		if n.leaf() {
 			return
 		}
@@ -212,9 +198,7 @@ func (w *writer) insert(key string, v *version) {
 // insertInto inserts below n, which belongs to the writer. If n overflows, it is split: n keeps the left
 // part, and insertInto returns the right one. The first key of the right part is its bound.
 func (w *writer) insertInto(n *node, key string, v *version) (right *node) {
-	if v.live() {
-		n.live++
-	}
+	n.noteKey(v)
 	i := 0
 	if n.leaf() {
 		i = n.rank(key)
@@ -291,7 +275,7 @@ func (w *writer) removeFrom(n *node, key string) (copied bool) {
 // merge appends the keys and children of the right neighbour to n. bound is the neighbour's bound in the
 // parent.
 func (n *node) merge(right *node, bound string) {
-	n.live += right.live
+	n.note(right.live, right.settled)
 	for i := range right.heads {
 		n.insertKey(len(n.heads), right.key(i), right.head(i))
 	}

@@ -101,11 +101,11 @@ func TestTree_AgainstAMap(t *testing.T) {
 				w.insert(key, all[key])
 			case op < 4 && live[key]: // delete
 				next(0, 0)
-				w.add(key, -1)
+				w.add(key, -1, main)
 				delete(live, key)
 			case !live[key] && op < 7: // recreate
 				next(main, 1)
-				w.add(key, 1)
+				w.add(key, 1, main)
 				live[key] = true
 			case !live[key]: // forget
 				w.remove(key)
@@ -129,7 +129,7 @@ func TestTree_AgainstAMap(t *testing.T) {
 	for _, s := range kept {
 		check(t, s.tree)
 		var got []string
-		s.tree.ascend("", func(key string, head *version) bool {
+		s.tree.each(func(key string, head *version) bool {
 			if head.liveAt(s.tree.revision) != nil {
 				got = append(got, strings.Clone(key))
 			}
@@ -160,7 +160,7 @@ func TestTree_ReadersKeepTheirKeysBesideTheWriter(t *testing.T) {
 		readers.Go(func() {
 			for range 5 {
 				var got []string
-				tr.ascend("", func(key string, head *version) bool {
+				tr.each(func(key string, head *version) bool {
 					got = append(got, key)
 					return name(int(head.main)) == key
 				})
@@ -233,7 +233,7 @@ func TestTree_RemovalOfLongKeysLeavesNoNodes(t *testing.T) {
 	}
 	for i := range n {
 		w.set(key(i), over(w.get(key(i)), 3, 0, 0))
-		w.add(key(i), -1)
+		w.add(key(i), -1, 3)
 		w.remove(key(i))
 		if i%10 == 0 {
 			check(t, w.publish(3))
@@ -270,7 +270,7 @@ func TestBuilder_MakesTheSameTreeAsInsertions(t *testing.T) {
 			if i%7 != 0 {
 				key := fmt.Sprintf("%08d", i)
 				built.set(key, over(heads[i], 4, 0, 0))
-				built.add(key, -1)
+				built.add(key, -1, 4)
 			}
 		}
 		check(t, built.publish(4))

@@ -207,7 +207,7 @@ func (u *Update) Put(key, val []byte, lease int64) {
 		w.insert(view(key), v)
 	}
 	if known && !old.live() {
-		w.add(view(key), 1)
+		w.add(view(key), 1, v.main)
 	}
 	if !old.live() {
 		u.epochs.add(view(key), v.main, 1)
@@ -258,7 +258,7 @@ func (u *Update) delete(key string, old *version) {
 	u.inUse += recordBytes(key, v)
 	u.hang(key, v, old)
 	w.set(key, v)
-	w.add(key, -1)
+	w.add(key, -1, v.main)
 	u.epochs.add(key, v.main, -1)
 	record := appendKeyValue(make([]byte, 0, len(key)+8), key, 0, 0, 0, "", 0)
 	own := view(record[len(record)-len(key):])

@@ -53,11 +53,22 @@ func (v *version) lease() int64 {
 // at returns the newest version at or below revision main in the chain of v, or nil if the key
 // did not exist yet.
 func (v *version) at(main int64) *version {
-	for v != nil && v.main > main {
+	for v.after(main) {
 		v = v.older.Load()
 	}
 	return v
 }
+
+// toward is like at, but stops when it has passed n versions.
+func (v *version) toward(main int64, n int) *version {
+	for ; n > 0 && v.after(main); n-- {
+		v = v.older.Load()
+	}
+	return v
+}
+
+// after reports whether v exists and is newer than revision main.
+func (v *version) after(main int64) bool { return v != nil && v.main > main }
 
 // liveAt returns the version that a reader at main sees, or nil if the key does not exist or
 // is deleted.

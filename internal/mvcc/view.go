@@ -29,21 +29,27 @@ type View struct {
 }
 
 // at returns the version of a key that a read at rev sees; nil if the key is not live.
-func (v *View) at(head *version, rev int64) *version {
+func (v *View) at(key string, head *version, rev int64) *version {
+	if head.after(rev) {
+		head = v.keyspace.shortcuts.at(key, head, rev)
+	}
 	if v.before != 0 && rev == v.Revision {
-		for head != nil && (head.main > rev || head.main == rev && head.sub&^leasedBit >= v.before) {
+		for head != nil && head.main == rev && head.sub&^leasedBit >= v.before {
 			head = head.older.Load()
 		}
 	}
 	return head.liveAt(rev)
 }
 
+// get is like at, and finds the key in the tree.
+func (v *View) get(key string, rev int64) *version { return v.at(key, v.tree.get(key), rev) }
+
 // Keys returns the number of live keys.
 func (v *View) Keys() int { return v.tree.len() }
 
 // RecordSize returns the size of the encoded KeyValue of a key, or 0 if the key does not exist.
 func (v *View) RecordSize(key []byte) int64 {
-	if ver := v.at(v.tree.get(view(key)), v.Revision); ver != nil {
+	if ver := v.get(view(key), v.Revision); ver != nil {
 		return int64(ver.size)
 	}
 	return 0
@@ -121,7 +127,7 @@ func (v *View) RangeCached(r *etcdserverpb.RangeRequest, s *Scratch) (Result, bo
 }
 
 // small reports whether a request for a range can be answered within the limits for inline work. The
-// request's limit is taken into account only if the request has no sort order and no filter.
+// request's limit is taken into account only if the request is natural.
 func (v *View) small(r *etcdserverpb.RangeRequest) bool {
 	rev := v.Revision
 	if r.Revision > 0 {
@@ -140,10 +146,7 @@ func (v *View) small(r *etcdserverpb.RangeRequest) bool {
 	}
 	var visited, live, size int64
 	fits := true
-	v.tree.ascend(s.lo, func(key string, head *version) bool {
-		if !s.open && key >= s.hi {
-			return false
-		}
+	v.tree.ascend(s, rev, func(_ string, head *version) bool {
 		if visited++; visited > maxInlineVisits {
 			fits = false
 			return false
@@ -168,11 +171,12 @@ const (
 	maxInlineVisits = 64
 )
 
-// natural reports whether a request has no sort order and no filter, so that its limit also limits
-// the walk.
+// natural reports whether a request selects the first keys of its range: it has no filter, and no sort order or that of the index.
 func natural(r *etcdserverpb.RangeRequest) bool {
-	return r.SortOrder == etcdserverpb.RangeRequest_NONE && !filtered(r)
+	return !filtered(r) && (r.SortOrder == etcdserverpb.RangeRequest_NONE || byKey(r) && r.SortOrder == etcdserverpb.RangeRequest_ASCEND)
 }
+
+func byKey(r *etcdserverpb.RangeRequest) bool { return r.SortTarget == etcdserverpb.RangeRequest_KEY }
 
 func filtered(r *etcdserverpb.RangeRequest) bool {
 	return r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
@@ -296,7 +300,7 @@ func (v *View) read(r *etcdserverpb.RangeRequest, load loader) (Result, bool, er
 
 // readOne answers the most frequent request, for one key.
 func (v *View) readOne(r *etcdserverpb.RangeRequest, rev int64, load loader) (Result, bool, error) {
-	ver := v.tree.get(view(r.Key)).liveAt(rev)
+	ver := v.get(view(r.Key), rev)
 	if ver == nil {
 		return Result{}, true, nil
 	}
@@ -312,42 +316,6 @@ func (v *View) readOne(r *etcdserverpb.RangeRequest, rev int64, load loader) (Re
 		}
 	}
 	return Result{KVs: [][]byte{list[0].kv}, Count: 1}, true, nil
-}
-
-// count returns the number of live keys of span at rev. It uses the sums of the tree, corrected
-// by the changes since rev, or a walk if rev is too old.
-func (v *View) count(s span, rev int64) int {
-	if !s.ranged {
-		return len(v.collect(s, rev))
-	}
-	if rev == v.tree.revision {
-		return v.tree.count(s)
-	}
-	if net, ok := v.epochs.since(s, rev); ok {
-		return v.tree.count(s) - net
-	}
-	n := 0
-	v.tree.ascend(s.lo, func(key string, head *version) bool {
-		if !s.open && key >= s.hi {
-			return false
-		}
-		if head.liveAt(rev) != nil {
-			n++
-		}
-		return true
-	})
-	return n
-}
-
-// count counts the live keys of a ranged span at the tree's own revision.
-func (t tree) count(s span) int {
-	switch {
-	case s.open:
-		return t.len() - t.below(s.lo)
-	case s.hi <= s.lo:
-		return 0
-	}
-	return t.below(s.hi) - t.below(s.lo)
 }
 
 func fill(list []found, load loader) (bool, error) {
