@@ -137,14 +137,13 @@ func (p *path) flatten(to []*etcdserverpb.RequestOp) []*etcdserverpb.RequestOp {
 // AnswerBytes returns an upper bound for the bytes of the records in the answer to ops, as far as the view has their
 // keys and sizes. It stops counting when the bound exceeds most. Nested transactions are ignored; Chosen flattens them.
 func AnswerBytes(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64) (n int64) {
-	wrote := false
+	puts, deletes := false, false
 	for _, op := range ops {
 		q := op.GetRequestRange()
-		if q != nil && wrote { // the put may have raised the revisions of a key above these bounds
-			q = proto.CloneOf(q)
-			q.MinModRevision, q.MinCreateRevision = 0, 0
+		if q != nil && (puts || deletes) {
+			q = widened(q, puts)
 		}
-		wrote = wrote || op.GetRequestPut() != nil
+		puts, deletes = puts || op.GetRequestPut() != nil, deletes || op.GetRequestDeleteRange() != nil
 		if put := op.GetRequestPut(); put.GetPrevKv() {
 			q = &etcdserverpb.RangeRequest{Key: put.Key}
 		} else if del := op.GetRequestDeleteRange(); del.GetPrevKv() {
@@ -155,6 +154,20 @@ func AnswerBytes(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64) (n int
 		}
 	}
 	return n
+}
+
+// widened returns a request for the estimate of a range that follows writes of its transaction. puts means that one of them is a put.
+func widened(q *etcdserverpb.RangeRequest, puts bool) *etcdserverpb.RangeRequest {
+	if q.SortOrder == etcdserverpb.RangeRequest_NONE && q.MinModRevision|q.MaxModRevision|q.MinCreateRevision|q.MaxCreateRevision == 0 {
+		return q
+	}
+	q = proto.CloneOf(q)
+	// The writes change which keys come first. With this order, any key may be within the limit.
+	q.SortOrder, q.SortTarget = etcdserverpb.RangeRequest_ASCEND, etcdserverpb.RangeRequest_MOD
+	if puts { // a put may raise the revisions of a key above these bounds
+		q.MinModRevision, q.MinCreateRevision = 0, 0
+	}
+	return q
 }
 
 // Held estimates the bytes of memory that the listings for ops need while the answer is read. Only ranges that are

@@ -125,7 +125,7 @@ func sizeFor(q *etcdserverpb.RangeRequest, key string, v *version) int64 {
 // Held returns about how many bytes the list of a request takes in memory if it has no limit. It
 // is 0 if the request only counts, or neither sorts nor filters.
 func (v *View) Held(q *etcdserverpb.RangeRequest) int64 {
-	if q.CountOnly || natural(q) && byKey(q) {
+	if q.CountOnly || q.SortOrder == etcdserverpb.RangeRequest_NONE && byKey(q) && !filtered(q) {
 		return 0
 	}
 	rev := v.Revision
