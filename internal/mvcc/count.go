@@ -39,8 +39,11 @@ func (v *View) countPage(s span, rev int64) int {
 		return v.count(s, rev)
 	}
 	page := pageCount{span: s, revision: rev}
-	if before, ok := v.keyspace.pageCounts.take(s, rev); ok {
-		page.count = before.count - v.count(span{lo: before.lo, hi: s.lo, ranged: true}, rev)
+	before, ok := v.keyspace.pageCounts.find(s, rev)
+	// The count of another list may begin far before a short span.
+	if gap := (span{lo: before.lo, hi: s.lo, ranged: true}); ok && v.tree.count(gap) <= v.tree.count(s) {
+		page.count = before.count - v.count(gap, rev)
+		v.keyspace.pageCounts.remove(before)
 	} else {
 		page.count = v.count(s, rev)
 	}
@@ -71,20 +74,25 @@ type pageCount struct {
 	count    int
 }
 
-// take removes and returns the count at rev of the smallest span that contains s and has the same end.
-func (p *pageCounts) take(s span, rev int64) (nearest pageCount, ok bool) {
+// find returns the count at rev of the smallest span that contains s and has the same end.
+func (p *pageCounts) find(s span, rev int64) (nearest pageCount, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	at := 0
-	for i, c := range p.mu.list {
+	for _, c := range p.mu.list {
 		if c.revision == rev && c.open == s.open && c.hi == s.hi && c.lo <= s.lo && c.lo >= nearest.lo {
-			at, nearest, ok = i, c, true
+			nearest, ok = c, true
 		}
 	}
-	if ok {
-		p.mu.list = slices.Delete(p.mu.list, at, at+1)
-	}
 	return nearest, ok
+}
+
+// remove drops one copy of a count. Two lists may be at the same page.
+func (p *pageCounts) remove(c pageCount) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if i := slices.Index(p.mu.list, c); i >= 0 {
+		p.mu.list = slices.Delete(p.mu.list, i, i+1)
+	}
 }
 
 // put adds a count, and copies its span. If the list is full, put drops the oldest count.

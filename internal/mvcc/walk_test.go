@@ -102,6 +102,20 @@ func TestWalk_SkipsDeletedKeys(t *testing.T) {
 	require.True(t, v.Fits(everything(0), &room))
 }
 
+func TestWalk_FindsADeletedKeyAfterItsLeafIsMerged(t *testing.T) {
+	s, u := withKeys(t, 2*fanout)
+	deleteKeys(t, u, 1, 2*fanout-1)
+	deleteKeys(t, u, 0, 1)
+	compacted := u.Revision()
+	deleteKeys(t, u, 0, 2*fanout)
+	require.NoError(t, u.Compact(compacted))
+	commit(t, s, u)
+	sweepAll(t, s, u)
+	v := u.Publish()
+	require.True(t, v.tree.root.leaf())
+	require.Len(t, must(v.Range(everything(compacted))).KVs, 1)
+}
+
 // A transaction writes, reads a range, and deletes it. The range is listed after the entry.
 func TestWalk_FindsKeysThatTheSameEntryDeletesLater(t *testing.T) {
 	s, u := withKeys(t, 1000)
@@ -147,6 +161,7 @@ func TestCount_BeforeTheEpochsWalksOnlyChangedLeavesOnce(t *testing.T) {
 		l, err := unread.List(&etcdserverpb.RangeRequest{Key: numbered(10 * page), RangeEnd: []byte{0}, Limit: 10, Revision: 2}, 0)
 		require.NoError(t, err)
 		require.EqualValues(t, 10*fanout-10*page, l.Count)
+		require.Equal(t, 1, withoutLeaves(v, 1, 9).countPage(newSpan(numbered(10*fanout-1), []byte{0}), 2), "another list")
 	}
 }
 
