@@ -14,6 +14,10 @@ const (
 	fieldRequestTxn    protowire.Number = 6
 	fieldRequestRevoke protowire.Number = 9
 
+	fieldFirstAuth    protowire.Number = 1000 // of an InternalRaftRequest
+	fieldAuthenticate protowire.Number = 1012
+	fieldLastAuth     protowire.Number = 1204
+
 	fieldCompare protowire.Number = 1 // of a TxnRequest
 
 	fieldOpRange  protowire.Number = 1 // of a RequestOp
@@ -30,7 +34,8 @@ var errMany = errors.New("pbwire: the request may touch many keys")
 
 // TouchesMany reports whether an encoded InternalRaftRequest may read or delete more keys than it names. That holds
 // for a revocation, and for a request with a range end. TouchesMany also returns true for a nested transaction, for a put
-// with ignore_value, which copies a value of any size, and for a request that it cannot parse. It allocates nothing.
+// with ignore_value, which copies a value of any size, and for a request that it cannot parse. It returns true for all auth requests
+// but logins, because a change of users or roles has all watchers checked again. It allocates nothing.
 func TouchesMany(request []byte) bool {
 	err := eachField(request, func(field protowire.Number, value []byte) error {
 		switch field {
@@ -41,6 +46,9 @@ func TouchesMany(request []byte) bool {
 		case fieldRequestTxn:
 			return eachField(value, findManyInTxn)
 		case fieldRequestRevoke:
+			return errMany
+		}
+		if field >= fieldFirstAuth && field <= fieldLastAuth && field != fieldAuthenticate {
 			return errMany
 		}
 		return nil

@@ -27,6 +27,9 @@ func TestTouchesMany_FindsRangesAndRevocations(t *testing.T) {
 	few["put"] = &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Value: key}}
 	few["grant"] = &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1, TTL: 1}}
 	many["revoke"] = &pb.InternalRaftRequest{LeaseRevoke: &pb.LeaseRevokeRequest{ID: 1}}
+	few["login"] = &pb.InternalRaftRequest{Authenticate: &pb.InternalAuthenticateRequest{Name: "user"}}
+	many["auth enable"] = &pb.InternalRaftRequest{AuthEnable: &pb.AuthEnableRequest{}}
+	many["revoke a permission"] = &pb.InternalRaftRequest{AuthRoleRevokePermission: &pb.AuthRoleRevokePermissionRequest{Role: "role"}}
 	copies := &pb.PutRequest{Key: key, IgnoreValue: true}
 	many["ignore_value"] = &pb.InternalRaftRequest{Put: copies}
 	many["ignore_value in a txn"] = &pb.InternalRaftRequest{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: copies}}}}}
