@@ -42,7 +42,7 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 				return 0, err
 			}
 		}
-		if s.err == nil {
+		if s.err == nil && own >= 0 { // joining refuses another list, and its sender may still replay its log
 			s.err = compatible(ctx, client, s.url)
 		}
 		if s.err != nil {

@@ -40,7 +40,12 @@ func TestJoin_ComparesTheIDsInTheLists(t *testing.T) {
 				if id != 0 {
 					list += fmt.Sprintf(`,{"id":%d,"peerURLs":[%q]}`, id, own)
 				}
-				other := &httptest.Server{Listener: listeners[i], Config: &http.Server{Handler: answersJoin("[" + list + "]")}}
+				pages := http.NewServeMux()
+				pages.Handle("/", answersJoin("["+list+"]"))
+				if id == 0 {
+					pages.HandleFunc("/version", func(http.ResponseWriter, *http.Request) { t.Error("a member that replays its log would not answer") })
+				}
+				other := &httptest.Server{Listener: listeners[i], Config: &http.Server{Handler: pages}}
 				other.Start()
 				t.Cleanup(other.Close)
 			}
