@@ -66,7 +66,7 @@ type group struct {
 		header   header
 		touched  []*clientStream
 		buffer   []byte
-		asking   *time.Timer // sends requests for progress again
+		progress progress
 		creation answerLimit // the timeout for create requests on the shared stream
 	}
 }
@@ -75,6 +75,7 @@ func newGroup(p *Proxy, from *origin) *group {
 	g := &group{p: p, from: from, out: newSender()}
 	g.ctx, g.cancel = context.WithCancel(metadata.NewOutgoingContext(p.ctx, from.metadata))
 	g.mu.streams = map[*clientStream]struct{}{}
+	g.mu.progress.waiting = map[*clientStream]struct{}{}
 	g.mu.byID = map[int64]*shared{}
 	g.mu.shared = map[interest][]*shared{}
 	g.mu.busy, g.mu.gathering = map[kind]*shared{}, map[kind]*shared{}
@@ -106,6 +107,7 @@ func (g *group) remove(cs *clientStream) {
 	g.mu.Lock()
 	defer g.unlock()
 	delete(g.mu.streams, cs)
+	delete(g.mu.progress.waiting, cs)
 	for _, w := range cs.watchers {
 		g.removeLocked(w)
 	}
@@ -303,77 +305,11 @@ func (g *group) removeLocked(w *watcher) {
 	if w.shared != nil {
 		g.detachLocked(w)
 	}
+	if sh := w.awaited; sh != nil { // while no member answers, the list would keep the client's connection in memory
+		sh.gathered, w.awaited = without(sh.gathered, w), nil
+	}
 	w.stream.apart--
 	delete(w.stream.watchers, w.id)
-}
-
-// askProgress handles a request for progress. The client gets a response when all watchers of its stream have their
-// events up to the revision of the response. A request never delays the response to an earlier one.
-func (g *group) askProgress(cs *clientStream) {
-	g.mu.Lock()
-	defer g.unlock()
-	if len(cs.watchers) > 0 {
-		if cs.askedLast = g.p.seen.Load(); !cs.asked {
-			cs.asked, cs.askedAt = true, cs.askedLast
-		}
-		g.progressLocked(cs)
-	}
-}
-
-// progressAgain is the delay before a progress request is repeated. A member ignores such a request while a watcher
-// lags.
-const progressAgain = 200 * time.Millisecond
-
-// progressLocked asks the member for progress if cs waits for a progress response and all its watchers are attached
-// to shared watches. The request is repeated after progressAgain if a stream still waits.
-func (g *group) progressLocked(cs *clientStream) {
-	if !cs.asked || cs.apart > 0 || len(cs.watchers) == 0 {
-		return
-	}
-	g.out.put(progressRequest())
-	if g.mu.asking == nil {
-		g.mu.asking = time.AfterFunc(progressAgain, func() {
-			g.mu.Lock()
-			defer g.unlock()
-			g.mu.asking = nil
-			for cs := range g.mu.streams {
-				if g.ctx.Err() == nil && g.mu.asking == nil {
-					g.progressLocked(cs)
-				}
-			}
-		})
-	}
-}
-
-// begins returns the highest watcher.next of the stream's watchers.
-func (cs *clientStream) begins() (revision int64) {
-	for _, w := range cs.watchers {
-		revision = max(revision, w.next)
-	}
-	return revision
-}
-
-// progressedLocked forwards a progress response to the streams that wait for one. As in upstream's etcd, a stream gets
-// none if one of its watchers starts at a future revision.
-func (g *group) progressedLocked(r *response) {
-	for cs := range g.mu.streams {
-		switch {
-		case !cs.asked || cs.apart > 0:
-		case r.header.revision < max(cs.askedAt, min(cs.begins()-1, g.p.seen.Load())):
-			// The response answers an earlier request, or the member lags. The request is repeated after progressAgain.
-		case cs.begins() > r.header.revision+1: // the client would resume from this revision, before its start revision
-			cs.asked = false
-		default:
-			cs.asked, cs.askedAt = r.header.revision < cs.askedLast, cs.askedLast
-			g.pushLocked(cs, refusedID, r)
-			for _, w := range cs.watchers {
-				// An upstream member may send the answer to an earlier request before the old events of a new watch.
-				if r.header.revision > w.shared.begun {
-					w.progress = r.header.revision
-				}
-			}
-		}
-	}
 }
 
 func createRequest(i interest, id, start int64, notify bool) raw {

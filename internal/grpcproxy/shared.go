@@ -43,8 +43,27 @@ func (g *group) gatherLocked(w *watcher) {
 		next = &shared{kind: k}
 		g.mu.gathering[k] = next
 	}
+	w.awaited, w.at = next, len(next.gathered)
 	next.gathered = append(next.gathered, w)
 	g.requestLocked(k)
+}
+
+// takeGathered removes and returns the gathered watchers.
+func (sh *shared) takeGathered() (all []*watcher) {
+	all, sh.gathered = sh.gathered, nil
+	for _, w := range all {
+		w.awaited = nil
+	}
+	return all
+}
+
+// without removes w from a list that has it at index w.at. The last watcher takes its place.
+func without(list []*watcher, w *watcher) []*watcher {
+	end := len(list) - 1
+	list[w.at] = list[end]
+	list[w.at].at = w.at
+	list[end] = nil
+	return list[:end]
 }
 
 // requestLocked sends a create request for the gathered watchers, unless a request of the same kind is still pending.
@@ -54,7 +73,6 @@ func (g *group) requestLocked(k kind) {
 		return
 	}
 	delete(g.mu.gathering, k)
-	sh.gathered = slices.DeleteFunc(sh.gathered, func(w *watcher) bool { return w.gone })
 	if len(sh.gathered) == 0 {
 		return
 	}
@@ -109,14 +127,9 @@ func (g *group) attachLocked(w *watcher, sh *shared) {
 // detachLocked removes a watcher from its shared watch, and cancels the watch if no watcher is left.
 func (g *group) detachLocked(w *watcher) {
 	sh := w.shared
-	end := len(sh.watchers) - 1
-	sh.watchers[w.at] = sh.watchers[end]
-	sh.watchers[w.at].at = w.at
-	sh.watchers[end] = nil
-	sh.watchers = sh.watchers[:end]
-	w.shared = nil
+	sh.watchers, w.shared = without(sh.watchers, w), nil
 	w.stream.apart++
-	if end == 0 && !sh.dead {
+	if len(sh.watchers) == 0 && !sh.dead {
 		g.dropLocked(sh)
 	}
 }
@@ -208,9 +221,7 @@ func (g *group) resume() {
 		}
 		g.sendCreateLocked(sh)
 	}
-	for cs := range g.mu.streams {
-		g.progressLocked(cs)
-	}
+	g.askAgainLocked()
 }
 
 // receive handles a response of the shared stream.
@@ -283,7 +294,7 @@ func (g *group) refusedLocked(sh *shared, r *response) {
 	delete(g.mu.byID, sh.id)
 	sh.dead = true
 	g.forgetLocked(sh)
-	for _, w := range sh.gathered {
+	for _, w := range sh.takeGathered() {
 		if w.announced { // it was accepted before, so let the client reconnect, possibly with a new token
 			w.stream.end(errBroken)
 		} else {
@@ -293,7 +304,6 @@ func (g *group) refusedLocked(sh *shared, r *response) {
 	for _, w := range sh.watchers {
 		w.stream.end(errBroken)
 	}
-	sh.gathered = nil
 }
 
 // createdLocked lets the gathered watchers join the new watch, or an older one with all events that they need.
@@ -310,7 +320,7 @@ func (g *group) createdLocked(sh *shared, r *response) {
 	sh.reached = sh.last
 	others := g.mu.shared[sh.interest]
 	g.mu.shared[sh.interest] = append(others[:len(others):len(others)], sh)
-	for _, w := range sh.gathered {
+	for _, w := range sh.takeGathered() {
 		if w.gone {
 			continue
 		}
@@ -326,7 +336,6 @@ func (g *group) createdLocked(sh *shared, r *response) {
 			g.attachLocked(w, join)
 		}
 	}
-	sh.gathered = nil
 	if len(sh.watchers) == 0 {
 		g.dropLocked(sh)
 	}

@@ -105,7 +105,6 @@ type clientStream struct {
 	nextID    int64
 	order     []*watcher // those without an answer to their request, in the order of the requests
 	apart     int        // number of watchers that are not attached to a shared watch
-	asked     bool       // the client waits for a progress response
 	askedAt   int64      // the revision that the next progress response must reach
 	askedLast int64      // the revision at the newest progress request
 	touched   bool       // the stream has responses that group.unlock must flush
@@ -132,7 +131,8 @@ type watcher struct {
 	gone      bool
 	open      bool    // the client has received only some fragments of a response
 	shared    *shared // nil while it is not attached to a shared watch
-	at        int     // its index in shared.watchers
+	awaited   *shared // has it in shared.gathered; may be nil
+	at        int     // its index in shared.watchers or shared.gathered
 }
 
 // serve serves a client's stream.
