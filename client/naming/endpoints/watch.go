@@ -15,7 +15,7 @@ const relistPause = 100 * time.Millisecond
 
 // NewWatchChannel implements Manager.
 func (m *manager) NewWatchChannel(ctx context.Context) (WatchChannel, error) {
-	w := &watcher{m: m, known: map[string]bool{}, out: make(chan []*Update)}
+	w := &watcher{m: m, known: map[string]bool{}, latest: map[string]*Update{}, out: make(chan []*Update)}
 	next, err := w.relist(ctx)
 	if err != nil {
 		return nil, err
@@ -29,9 +29,10 @@ func (m *manager) NewWatchChannel(ctx context.Context) (WatchChannel, error) {
 // watcher feeds one channel.
 type watcher struct {
 	m       *manager
-	known   map[string]bool // keys of the endpoints that exist once pending is applied
-	pending []*Update       // updates that the reader has not taken; one per key
-	begun   bool            // the reader has taken the first delivery
+	known   map[string]bool    // keys of the endpoints that exist once pending is applied
+	pending []*Update          // updates that the reader has not taken; replaced ones have no key
+	latest  map[string]*Update // the newest of pending, by key
+	begun   bool               // the reader has taken the first delivery
 	out     chan []*Update
 }
 
@@ -63,7 +64,10 @@ func (w *watcher) note(u *Update) {
 	} else {
 		w.known[u.Key] = true
 	}
-	w.pending = append(slices.DeleteFunc(w.pending, func(old *Update) bool { return old.Key == u.Key }), u)
+	if old := w.latest[u.Key]; old != nil {
+		old.Key = ""
+	}
+	w.pending, w.latest[u.Key] = append(w.pending, u), u
 }
 
 // routineWatch follows the changes, starting at the given revision. After a compaction it lists the
@@ -92,13 +96,16 @@ func (w *watcher) follow(ctx context.Context, next int64) error {
 	defer cancel()
 	changes := w.m.client.Watch(ctx, w.m.prefix, client.WithPrefix(), client.WithRev(next))
 	for {
+		if len(w.pending) > len(w.latest) {
+			w.pending = slices.DeleteFunc(w.pending, func(u *Update) bool { return u.Key == "" })
+		}
 		var out chan []*Update
 		if len(w.pending) > 0 || !w.begun {
 			out = w.out
 		}
 		select {
 		case out <- w.pending:
-			w.pending, w.begun = nil, true
+			w.pending, w.latest, w.begun = nil, map[string]*Update{}, true
 		case res, ok := <-changes:
 			if !ok {
 				return context.Canceled
