@@ -171,6 +171,7 @@ func (l *leasing) hold(ctx context.Context) error {
 			if l.expired(now) {
 				return errors.New("client: the lease was not renewed in time")
 			}
+			l.evict(ctx, now)
 			if renewing || now.Sub(alive) > ttl/2 {
 				continue
 			}
@@ -215,11 +216,6 @@ func (l *leasing) end(id LeaseID) {
 func (l *leasing) expired(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for key, until := range l.mu.contested {
-		if now.After(until) {
-			delete(l.mu.contested, key)
-		}
-	}
 	return now.After(l.mu.until)
 }
 

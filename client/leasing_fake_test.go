@@ -1,6 +1,7 @@
 package client
 
 import (
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -69,6 +70,31 @@ func TestLeasing_RetriesARefusedDeletion(t *testing.T) {
 	}
 }
 
+func TestLeasing_FreesExpiredValuesAndUnusedKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startNear(t, refusesDeletions(0))
+		c, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
+		defer release()
+		time.Sleep(10 * time.Second) // the first tick comes after 12
+		before, l := f.count(methodGuardedTxn), c.leases
+		l.mu.Lock()
+		for i := range crowded {
+			l.mu.held[strconv.Itoa(i)] = &leased{created: 5, kv: &KeyValue{}, read: time.Now().Add(-leasedFor)}
+		}
+		l.mu.held["fresh"] = &leased{created: 5, kv: &KeyValue{}, read: time.Now()}
+		l.mu.held["unused"], l.mu.held["written"], l.mu.held["new"] = &leased{created: 5}, &leased{created: 5, writing: 1}, &leased{}
+		l.mu.Unlock()
+		time.Sleep(3 * time.Second)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		require.Nil(t, l.mu.held["0"].kv)
+		require.NotNil(t, l.mu.held["fresh"].kv)
+		require.Nil(t, l.mu.held["unused"])
+		require.Equal(t, crowded+3, len(l.mu.held))
+		require.Equal(t, before+1, f.count(methodGuardedTxn))
+	})
+}
+
 // refusesDeletions returns a handler that sends a writer's revoke request, and refuses the first n transactions.
 func refusesDeletions(n int) func(*received) error {
 	return func(c *received) error {
@@ -77,6 +103,8 @@ func refusesDeletions(n int) func(*received) error {
 			return c.stream.SendMsg(&LeaseGrantResponse{Header: header(10), ID: 1, TTL: 60})
 		case methodLeaseRevoke.path:
 			return c.stream.SendMsg(&LeaseRevokeResponse{})
+		case methodLeaseKeepAlive.path:
+			return c.stream.SendMsg(&LeaseKeepAliveResponse{Header: header(10), ID: 1, TTL: 60})
 		case methodGuardedTxn.path:
 			if c.nth <= n {
 				return status.Error(errs.Status(errs.TooManyRequests))

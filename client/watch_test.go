@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -246,4 +247,25 @@ func TestWatch_SharesNoStreamWithOtherMetadata(t *testing.T) {
 			t.Fatalf("the watch of %s has the stream of another user", user)
 		}
 	}
+}
+
+func TestWatch_CanceledWithoutAMemberLeavesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connectTo(t, Config{Endpoints: []string{nowhere()}})
+		c.Watch(t.Context(), "stays")
+		for range 10 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			for range c.Watch(ctx, "k") {
+			}
+			cancel()
+		}
+		synctest.Wait()
+		c.watches.mu.Lock()
+		defer c.watches.mu.Unlock()
+		queued := 0
+		for _, streams := range c.watches.mu.streams {
+			queued += len(streams[0].creates)
+		}
+		require.Equal(t, 1, queued)
+	})
 }

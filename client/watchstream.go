@@ -124,6 +124,7 @@ func (s *watchStream) closeLocked(w *watcher) {
 func (s *watchStream) removeLocked(w *watcher) {
 	s.closeLocked(w)
 	delete(s.watchers, w)
+	s.creates = slices.DeleteFunc(s.creates, func(other *watcher) bool { return other == w }) // without a member, the queue does not move
 	w.stream = nil
 	if len(s.watchers) == 0 {
 		s.endLocked()
@@ -311,7 +312,7 @@ func (s *watchStream) request() *etcdserverpb.WatchRequest {
 		w := s.creates[0]
 		s.creates = s.creates[1:]
 		if w.stream != s || w.open || w.lagging {
-			continue // for example because it has ended
+			continue
 		}
 		s.creating, w.stale = w, s.asked
 		create := proto.Clone(w.request).(*etcdserverpb.WatchCreateRequest)
