@@ -64,7 +64,7 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 			}
 			first = cmp.Or(first, err)
 		}
-		return datadir.Beginning{}, first
+		return datadir.Beginning{}, errors.Join(first, errors.Join(why...))
 	case len(why) == 0:
 		return datadir.Beginning{}, errors.New("--initial-cluster names no other member to join")
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"time"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -20,7 +19,7 @@ func (p *peers) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/raft", p.transport.Handler())
 	mux.Handle("/raft/", p.transport.Handler())
-	mux.Handle("/", p.afterReplay(newTimeout/2, peer.Management{
+	mux.Handle("/", p.afterReplay(peer.Management{
 		ClusterID:        p.m.state.Data.Identity.ClusterID,
 		Members:          func() []peer.Member { return peerMembers(p.m.state.View().Members.Members) },
 		Promote:          p.servePromote,
@@ -40,13 +39,10 @@ func (p *peers) handler() http.Handler {
 // started. A member that has lost its data would then start again, and vote. Entries above the commit index on disk need a leader, so
 // they may still be missing.
 //
-// A list in which all members have started waits only for patience, because such a member waits for newTimeout at most. The list can
-// only refuse a member. It would refuse one that the log adds, too, so it is not sent at once.
-func (p *peers) afterReplay(patience time.Duration, pages http.Handler) http.Handler {
+// A list in which all members have started is sent at once. It can only refuse such a member, which waits for newTimeout at most.
+func (p *peers) afterReplay(pages http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), patience)
-		defer cancel()
-		if p.m.await(ctx, p.m.replayed) != nil && (r.URL.Path != "/members" || !allStarted(p.m.state.View().Members.Members)) {
+		if r.URL.Path != "/members" || !allStarted(p.m.state.View().Members.Members) {
 			if err := p.m.await(r.Context(), p.m.replayed); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 				return

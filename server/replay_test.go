@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/http"
@@ -69,6 +68,7 @@ func TestReplay_PrecedesTheFirstMemberList(t *testing.T) {
 	t.Parallel()
 	c, moved := clusterOf(t, 1)[0], []string{"http://127.0.0.1:1"}
 	m := start(t, c)
+	closeUnflushed(t, m)
 	killAfter(t, m, updateEntry(t, m, moved))
 
 	first := make(chan said, 1)
@@ -89,20 +89,14 @@ func TestReplay_PrecedesTheFirstMemberList(t *testing.T) {
 	require.Equal(t, [][]string{moved}, peerURLsOf(answer.members))
 }
 
-func TestReplay_DelaysAListOfStartedMembersOnlyForAWhile(t *testing.T) {
+func TestReplay_DoesNotDelayAListOfStartedMembers(t *testing.T) {
 	t.Parallel()
-	const patience = 10 * time.Millisecond
-	replaying := &Member{state: start(t, testConfig(t)).state}
-	pages := (&peers{m: replaying}).afterReplay(patience, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	replaying := &Member{state: start(t, testConfig(t)).state, stopTicks: make(chan struct{})}
+	close(replaying.stopTicks) // ends the requests that wait
+	pages := (&peers{m: replaying}).afterReplay(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	for path, want := range map[string]int{"/members": http.StatusOK, "/members/state": http.StatusServiceUnavailable} {
-		w, began, ctx := httptest.NewRecorder(), time.Now(), t.Context()
-		if want != http.StatusOK {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, 2*patience)
-			defer cancel()
-		}
-		pages.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
-		require.GreaterOrEqual(t, time.Since(began), patience)
+		w := httptest.NewRecorder()
+		pages.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 		require.Equal(t, want, w.Code, path)
 	}
 }
