@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// With more than crowded leased keys, each tick gives up at most maxEvicted keys that were not read for unusedFor. Otherwise
+// With more than crowded leased keys, each tick gives up at most maxEvicted keys that were not fetched for unusedFor. Otherwise
 // keys that are read once would fill the cache for good.
 const (
 	crowded    = maxLeased * 3 / 4
