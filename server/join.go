@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -33,6 +34,9 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 	var listed listedID
 	err := m.askOthers(ctx, named, self, func(client *peer.Client, s said) (patience time.Duration, err error) {
 		own, err := urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs)
+		if own >= 0 && len(s.members[own].ClientURLs) > 0 && removedSince(ctx, client, &s, s.members[own].ID) {
+			own, err = urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs)
+		}
 		s.err = cmp.Or(s.err, err) // a list is used only if it has passed the checks below
 		if err := m.checkNotStarted(s.members, func(p peer.Member) bool { return own >= 0 && p.ID == s.members[own].ID }); err != nil {
 			return 0, err
@@ -69,6 +73,22 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 		return datadir.Beginning{}, errors.New("--initial-cluster names no other member to join")
 	}
 	return datadir.Beginning{}, fmt.Errorf("no member of --initial-cluster has answered with the members of the cluster: %w", errors.Join(why...))
+}
+
+// removedSince reports whether the sender of s no longer lists member id after the replay of its log. If so, it updates s.
+// After an error it returns false. The wait is limited, so that the other members can still be checked within joinTimeout.
+func removedSince(ctx context.Context, client *peer.Client, s *said, id uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, newTimeout)
+	defer cancel()
+	if _, err := client.ServerVersion(ctx, s.url); err != nil { // this request waits for the replay
+		return false
+	}
+	members, cluster, err := client.Members(ctx, s.url)
+	if err != nil || cluster != s.cluster || slices.ContainsFunc(members, func(p peer.Member) bool { return p.ID == id }) {
+		return false
+	}
+	s.members = members
+	return true
 }
 
 // listedID is the ID of this member in the member list from url.

@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -55,6 +57,44 @@ func TestJoin_ComparesTheIDsInTheLists(t *testing.T) {
 			if c.refused {
 				require.ErrorContains(t, err, urls[0]+" lists it as a1")
 				require.ErrorContains(t, err, urls[1]+" lists it as b2")
+				return
+			}
+			require.NoError(t, err)
+			require.EqualValues(t, 0xb2, begin.Self)
+		})
+	}
+}
+
+// Member a1 had the peer URL of the joining member. The other member lists a1 as started while it replays its log.
+func TestJoin_WaitsForAReplayBeforeItRefuses(t *testing.T) {
+	t.Parallel()
+	const own = "http://127.0.0.1:1"
+	const old = `{"id":161,"peerURLs":["` + own + `"],"clientURLs":["http://127.0.0.1:2"]}`
+	for name, c := range map[string]struct{ replayed, refusal string }{
+		"replaced":             {`{"id":178,"peerURLs":["` + own + `"]}`, ""},
+		"not replaced":         {old, "member a1 has already been bootstrapped"},
+		"replaced and started": {strings.Replace(old, "161", "178", 1), "member b2 has already been bootstrapped"},
+		"no second list":       {"{", "member a1 has already been bootstrapped"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l, err := net.Listen("tcp", testmember.FreeAddress(t))
+			require.NoError(t, err)
+			url := "http://" + l.Addr().String()
+			var listed atomic.Value
+			listed.Store(old)
+			other := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/version" {
+					listed.Store(c.replayed)
+				}
+				answersJoin(fmt.Sprintf(`[{"id":1,"name":"a","peerURLs":[%q]},%s]`, url, listed.Load()))(w, r)
+			})}}
+			other.Start()
+			defer other.Close()
+			self := member.Member{ID: 30, Name: "c", PeerURLs: []string{own}}
+			m := &Member{config: testConfig(t), logger: zap.NewNop()}
+			begin, err := m.join(t.Context(), []member.Member{{ID: 10, Name: "a", PeerURLs: []string{url}}, self}, self)
+			if c.refusal != "" {
+				require.ErrorContains(t, err, c.refusal)
 				return
 			}
 			require.NoError(t, err)

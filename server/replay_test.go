@@ -94,7 +94,7 @@ func TestReplay_DoesNotDelayAListOfStartedMembers(t *testing.T) {
 	replaying := &Member{state: start(t, testConfig(t)).state, stopTicks: make(chan struct{})}
 	close(replaying.stopTicks) // ends the requests that wait
 	pages := (&peers{m: replaying}).afterReplay(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	for path, want := range map[string]int{"/members": http.StatusOK, "/members/state": http.StatusServiceUnavailable} {
+	for path, want := range map[string]int{"/members": http.StatusOK, "/version": http.StatusServiceUnavailable, "/members/state": http.StatusServiceUnavailable} {
 		w := httptest.NewRecorder()
 		pages.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 		require.Equal(t, want, w.Code, path)
