@@ -21,3 +21,12 @@ func (c *Client) AcquireLate(ctx context.Context, key string, release func()) {
 	in.leases = nil
 	_, _ = c.leases.acquire(ctx, &in, one, req)
 }
+
+// AcquireAgain tries to cache key as a call whose entry has been dropped meanwhile.
+func (c *Client) AcquireAgain(ctx context.Context, key string) {
+	l := c.leases
+	l.mu.Lock()
+	dropped := &leased{lease: l.mu.lease}
+	l.mu.Unlock()
+	_, _ = l.acquire(ctx, l.c, dropped, &etcdserverpb.RangeRequest{Key: []byte(key)})
+}

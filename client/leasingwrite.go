@@ -112,7 +112,7 @@ func (l *leasing) write(ctx context.Context, c *Client, op *etcdserverpb.Request
 			txn.Failure = append(txn.Failure, reading(from, to))
 		}
 		put := op.GetRequestPut()
-		if put != nil && len(own) > 0 {
+		if put != nil && own[string(put.Key)].alone {
 			txn.Success = append(txn.Success, reading(put.Key, nil)) // for the cache
 		}
 		asked := time.Now()
@@ -129,7 +129,7 @@ func (l *leasing) write(ctx context.Context, c *Client, op *etcdserverpb.Request
 		case len(res.Responses) > 1:
 			got, mine := res.Responses[1].GetResponseRange(), own[string(put.Key)]
 			got.Header = res.Header
-			l.store(string(put.Key), mine.leased, mine.number, asked, got)
+			l.store(put.Key, mine.leased, mine.number, asked, got)
 		}
 		return res.Header, res.Responses[0], nil
 	}
@@ -140,6 +140,9 @@ type ownWrite struct {
 	*leased
 	number   int // the value of leased.writes when this write began
 	revision int64
+	// alone means that no other write of the key was in flight when this one began. Such a write may be applied later than
+	// this one, and answered earlier.
+	alone bool
 }
 
 // created returns the creation revision that the leasing key must have; 0 if it must not exist.
@@ -165,7 +168,7 @@ func (l *leasing) beginWrite(spans []span) map[string]ownWrite {
 		one.kv = nil
 		one.writing++
 		one.writes++
-		own[key] = ownWrite{one, one.writes, one.created}
+		own[key] = ownWrite{one, one.writes, one.created, one.writing == 1}
 	}
 	return own
 }
