@@ -17,6 +17,7 @@ type Barrier struct {
 	s    *Session
 	name string
 	held bool
+	user *user // of the last Hold; nil after a successful Release
 }
 
 // NewBarrier returns the barrier with this name. The session does not hold it.
@@ -27,48 +28,31 @@ func (b *Barrier) Hold(ctx context.Context) error {
 	if b.held {
 		return nil
 	}
-	_, err := b.s.join(ctx, b.name)
-	b.held = err == nil
+	u, _, err := b.s.join(ctx, b.name)
+	if err == nil {
+		b.s.forget(b.user)
+		b.held, b.user = true, u
+	}
 	return err
 }
 
-// Release ends the hold of this session. The barrier opens when no other session holds it.
+// Release ends the hold of this session. The barrier opens when no other session holds it. After an error, the session
+// retries as for Mutex.Unlock.
 func (b *Barrier) Release(ctx context.Context) error {
-	if !b.held {
+	if b.user == nil {
 		return nil
 	}
-	if err := b.s.part(ctx, b.name); err != nil {
+	b.held = false // a failed call may have deleted the key, too
+	if err := b.s.part(ctx, b.user); err != nil {
 		return err
 	}
-	b.held = false
+	b.user = nil
 	return nil
 }
 
 // Wait blocks until no session holds the barrier.
 func (b *Barrier) Wait(ctx context.Context) error {
 	return recipe.AwaitEmpty(ctx, b.s.client.Recipes(nil), []byte(b.name))
-}
-
-// join writes the session's key for a name, and counts the caller as a user of that key.
-func (s *Session) join(ctx context.Context, name string) (created int64, err error) {
-	s.use(name)
-	created, err = recipe.Join(ctx, s.queueing(name), s.ticket(name, ""))
-	if err != nil {
-		return 0, errors.Join(err, s.unuse(name))
-	}
-	return created, nil
-}
-
-// part removes a user of the session's key for a name. If it was the last one, part deletes the key.
-func (s *Session) part(ctx context.Context, name string) error {
-	if !s.forget(name) {
-		return nil
-	}
-	if err := s.abandon(ctx, name); err != nil {
-		s.use(name) // the key may still exist
-		return err
-	}
-	return nil
 }
 
 // DoubleBarrier lets a fixed number of sessions begin a piece of work together, and end it together. It must be
@@ -84,6 +68,7 @@ type DoubleBarrier struct {
 	name           string
 	members, ready string // members: the name above the participants' keys; ready: a key that exists during a round
 	count          int
+	user           *user // of the session's key
 	joined         int64 // creation revision of the session's key, 0 for none
 	round          int64 // creation revision of ready, 0 if the session has not entered
 }
@@ -100,12 +85,12 @@ func (b *DoubleBarrier) Enter(ctx context.Context) error {
 		return errors.New("concurrency: Enter was called twice without Leave")
 	}
 	var err error
-	if b.joined, err = b.s.join(ctx, b.members); err != nil {
+	if b.user, b.joined, err = b.s.join(ctx, b.members); err != nil {
 		return err
 	}
 	if err = b.s.follow(ctx, b.name+"/", b.tryEnter); err != nil {
 		b.joined = 0
-		return errors.Join(err, b.s.unuse(b.members))
+		return errors.Join(err, b.s.unuse(b.user))
 	}
 	return nil
 }
@@ -157,7 +142,7 @@ func (b *DoubleBarrier) Leave(ctx context.Context) error {
 		return errors.New("concurrency: Leave was called without Enter")
 	}
 	if b.joined != 0 {
-		if err := b.s.part(ctx, b.members); err != nil {
+		if err := b.s.part(ctx, b.user); err != nil {
 			return err
 		}
 		b.joined = 0

@@ -25,6 +25,7 @@ type Election struct {
 	s      *Session
 	name   string
 	won    *recipe.Leadership // nil if the session does not lead
+	user   *user              // of won
 	header *client.ResponseHeader
 }
 
@@ -34,8 +35,9 @@ func NewElection(s *Session, name string) *Election { return &Election{s: s, nam
 // ResumeElection returns an election that the session has won before, for example in another
 // process. key and rev are the values that Key and Rev returned after that win.
 func ResumeElection(s *Session, name, key string, rev int64) *Election {
-	s.use(name)
-	return &Election{s: s, name: name, won: &recipe.Leadership{Name: []byte(name), Key: []byte(key), Revision: rev, Lease: int64(s.lease)}}
+	u := s.use(name)
+	s.noteWon(u, rev)
+	return &Election{s: s, name: name, user: u, won: &recipe.Leadership{Name: []byte(name), Key: []byte(key), Revision: rev, Lease: int64(s.lease)}}
 }
 
 // Campaign blocks until the session leads, and proclaims value. Sessions are elected in the order of their calls.
@@ -46,19 +48,18 @@ func (e *Election) Campaign(ctx context.Context, value string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	e.s.use(e.name)
+	u := e.s.use(e.name)
 	won, header, err := recipe.Campaign(ctx, e.s.queueing(e.name), e.s.ticket(e.name, value))
 	if err != nil {
 		if e.won != nil && e.s.lost(e.won.Key, e.won.Revision) {
-			e.s.forget(e.name)
+			e.s.forget(e.user)
 			e.won = nil
 		}
-		return errors.Join(err, e.s.unuse(e.name))
+		return errors.Join(err, e.s.unuse(u))
 	}
-	if e.won != nil { // an earlier Campaign has already counted this Election as a user
-		e.s.forget(e.name)
-	}
-	e.won, e.header = won, header
+	e.s.forget(e.user) // of an earlier Campaign
+	e.s.noteWon(u, won.Revision)
+	e.won, e.user, e.header = won, u, header
 	return nil
 }
 
@@ -77,26 +78,26 @@ func (e *Election) Proclaim(ctx context.Context, value string) error {
 	}
 	if errors.Is(err, ErrElectionNotLeader) {
 		e.won = nil
-		err = errors.Join(err, e.s.unuse(e.name))
+		err = errors.Join(err, e.s.unuse(e.user))
 	}
 	return err
 }
 
 // Resign ends the leadership of the session, including for its other Elections with this name. The next
 // candidate then becomes the leader. If this Election does not lead, Resign does nothing and returns
-// nil.
+// nil. After an error, the session retries as for Mutex.Unlock, unless another of its Elections leads.
 func (e *Election) Resign(ctx context.Context) error {
 	if e.won == nil {
 		return nil
 	}
-	last := e.s.forget(e.name) // before the deletion, so that a late write of the key counts as unused
+	e.s.forget(e.user) // before the deletion, so that a late write of the key counts as unused
 	header, err := e.resign(ctx)
-	if err == nil && last {
-		// A delayed transaction may have written the key again.
-		err = e.s.abandon(ctx, e.name)
-	}
 	if err != nil {
-		e.s.use(e.name)
+		e.s.retry(e.user)
+		return err
+	}
+	e.s.forgetLeaders(e.user)
+	if err := e.s.part(ctx, e.user); err != nil { // a delayed transaction may have written the key again
 		return err
 	}
 	e.won, e.header = nil, header

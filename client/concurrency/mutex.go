@@ -23,6 +23,7 @@ type Mutex struct {
 	s    *Session
 	name string
 	held *recipe.Ownership // nil if the lock is not held
+	user *user             // of held
 	// behind is the prefix of the keys that the lock waits for. If behind is empty, the lock waits for
 	// the keys under its own name.
 	behind string
@@ -43,7 +44,7 @@ func (m *Mutex) get(ctx context.Context, get func(context.Context, recipe.KV, re
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	m.s.use(m.name)
+	u := m.s.use(m.name)
 	t := m.s.ticket(m.name, "")
 	if m.behind != "" {
 		t.Behind = []byte(m.behind)
@@ -51,28 +52,24 @@ func (m *Mutex) get(ctx context.Context, get func(context.Context, recipe.KV, re
 	o, err := get(ctx, m.s.queueing(m.name), t)
 	if err != nil {
 		if m.held != nil && m.s.lost(m.held.Key, m.held.Revision) {
-			m.s.forget(m.name)
+			m.s.forget(m.user)
 			m.held = nil
 		}
-		return errors.Join(err, m.s.unuse(m.name))
+		return errors.Join(err, m.s.unuse(u))
 	}
-	if m.held != nil { // an earlier call has already counted this Mutex as a user
-		m.s.forget(m.name)
-	}
-	m.held = o
+	m.s.forget(m.user) // of an earlier call
+	m.held, m.user = o, u
 	return nil
 }
 
-// Unlock releases the lock, unless another Mutex of the session holds it, too.
+// Unlock releases the lock, unless another Mutex of the session holds it, too. After an error, Unlock may be called again.
+// The session also retries in the background, unless it was created with WithLease.
 func (m *Mutex) Unlock(ctx context.Context) error {
 	if m.held == nil {
 		return ErrLockReleased
 	}
-	if m.s.forget(m.name) {
-		if err := m.s.abandon(ctx, m.name); err != nil {
-			m.s.use(m.name) // the lock may still be held
-			return err
-		}
+	if err := m.s.part(ctx, m.user); err != nil {
+		return err
 	}
 	m.held = nil
 	return nil

@@ -161,7 +161,6 @@ func TestElection_LastResignationLeavesNoKey(t *testing.T) {
 		other := concurrency.NewElection(session(t, c), "third")
 		require.NoError(t, other.Campaign(within(t), "x"))
 		require.ErrorIs(t, concurrency.NewElection(s, "third").Campaign(untilQueued(t, c, "third", 2), "c"), context.Canceled)
-		require.NoError(t, two.Resign(within(t)))
 		require.NoError(t, other.Resign(within(t)))
 		isFree(t, c, "third")
 	})

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -28,15 +27,13 @@ import (
 // items, not for millions.
 type PriorityQueue struct {
 	s      *Session
-	prefix string
-	mark   string // a key unique to this instance; its value is the number of the last take that removed an item
-	mu     sync.Mutex
-	takes  int // calls of take
+	name   string
+	prefix string // of the items
 }
 
 // NewPriorityQueue returns the queue with this name. The session is needed for Dequeue only.
 func NewPriorityQueue(s *Session, name string) *PriorityQueue {
-	return &PriorityQueue{s: s, prefix: name + "/items/", mark: fmt.Sprintf("%s/taken/%x-%s", name, int64(s.lease), rand.Text())}
+	return &PriorityQueue{s: s, name: name, prefix: name + "/items/"}
 }
 
 // Enqueue adds an item. If it returns an error, the item may be in the queue nevertheless.
@@ -88,24 +85,51 @@ func (q *PriorityQueue) first(ctx context.Context) (item *client.KeyValue, revis
 	}
 }
 
+// mark is a key on the session's lease. Its value is the number of the last take with it that removed an item.
+type mark struct {
+	key   string
+	takes int
+}
+
+// borrowMark returns a mark of a queue that no other call uses. Marks are reused, because each stays until the session ends.
+func (s *Session) borrowMark(queue string) *mark {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if free := s.mu.marks[queue]; len(free) > 0 {
+		s.mu.marks[queue] = free[:len(free)-1]
+		return free[len(free)-1]
+	}
+	return &mark{key: fmt.Sprintf("%s/taken/%x-%s", queue, int64(s.lease), rand.Text())}
+}
+
+func (s *Session) returnMark(queue string, m *mark) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.marks[queue] = append(s.mu.marks[queue], m)
+}
+
 // take removes an item, and reports whether this call has done so. If the response is lost, it retries the
-// transaction, and q.mark shows whether an earlier attempt removed the item. Once started, take ignores the
+// transaction, and a mark shows whether an earlier attempt removed the item. Once started, take ignores the
 // end of ctx, because giving up could lose the item; leaveTimeout bounds it instead.
 func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken bool, err error) {
-	q.mu.Lock() // all calls of take share the mark
-	defer q.mu.Unlock()
 	if ctx.Err() != nil {
 		return false, context.Cause(ctx)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
-	q.takes++
-	key, number := string(item.Key), strconv.Itoa(q.takes)
+	m := q.s.borrowMark(q.name)
+	defer func() {
+		if err == nil { // otherwise a delayed transaction may still overwrite the mark
+			q.s.returnMark(q.name, m)
+		}
+	}()
+	m.takes++
+	key, number := string(item.Key), strconv.Itoa(m.takes)
 	for retried := false; ; retried = true {
 		res, err := q.s.client.Txn().
 			If(client.Compare(client.CreateRevision(key), "=", item.CreateRevision)).
-			Then(client.OpDelete(key), client.OpPut(q.mark, number, client.WithLease(q.s.lease))).
-			Else(client.OpGet(q.mark)).Commit(ctx)
+			Then(client.OpDelete(key), client.OpPut(m.key, number, client.WithLease(q.s.lease))).
+			Else(client.OpGet(m.key)).Commit(ctx)
 		if err == nil {
 			if res.Succeeded {
 				return true, nil

@@ -24,35 +24,10 @@ type Session struct {
 	tasks  recipe.Tasks // goroutines that may outlive the call that started them
 	mu     struct {
 		sync.Mutex
-		users map[string]int      // by name: the number of waiting calls and held locks
-		lost  map[string]struct{} // names with a key that may be written late, see routineSweep
+		users map[string]map[*user]struct{} // by name
+		marks map[string][]*mark            // by the name of a queue: the marks that no call uses
+		lost  map[string]struct{}           // names with a key that may be written late, see routineSweep
 	}
-}
-
-// use counts a new user of the session's key for a name.
-func (s *Session) use(name string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.users[name]++
-}
-
-// used reports whether the session's key for a name has users.
-func (s *Session) used(name string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.users[name] > 0
-}
-
-// forget removes a user and reports whether it was the last one.
-func (s *Session) forget(name string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.users[name]--
-	if s.mu.users[name] > 0 {
-		return false
-	}
-	delete(s.mu.users, name)
-	return true
 }
 
 // ticket returns the recipe.Ticket for a call. The caller must have called s.use(name).
@@ -132,19 +107,6 @@ func (s *Session) lost(key []byte, created int64) bool {
 // and the removal of an item from a queue.
 const leaveTimeout = 5 * time.Second
 
-// unuse removes a user of the session's key for a name, and deletes the key if it was the last one. An
-// error means that the key may exist until the session ends.
-func (s *Session) unuse(name string) error {
-	if !s.forget(name) {
-		return nil
-	}
-	// Do not use the context of the call, which may have ended.
-	if err := s.releaseKey(context.Background(), name); err != nil {
-		return fmt.Errorf("concurrency: failed to leave the queue for %q; the key expires with the session: %w", name, err)
-	}
-	return nil
-}
-
 // releaseKey calls abandon with a timeout of its own. If that fails and the session granted its own
 // lease, a background sweep retries.
 func (s *Session) releaseKey(ctx context.Context, name string) error {
@@ -206,7 +168,7 @@ func NewSession(ctx context.Context, c *client.Client, options ...SessionOption)
 	s := &Session{client: c, lease: o.lease, own: own, done: make(chan struct{})}
 	alive, end := context.WithCancel(context.Background()) // without the values of ctx, such as WithRequireLeader
 	s.alive, s.cancel = alive, func() { cancel(); end() }
-	s.mu.users = map[string]int{}
+	s.mu.users, s.mu.marks = map[string]map[*user]struct{}{}, map[string][]*mark{}
 	if !c.Tasks().Go(func() { s.routineWait(answers) }) {
 		s.cancel()
 		return nil, client.ErrClosed
