@@ -40,6 +40,7 @@ type keeper struct {
 	mu struct {
 		sync.Mutex
 		kept    map[LeaseID]*kept
+		stale   map[LeaseID]int // pending requests of the stream for leases that were dropped since
 		running bool
 		closed  bool
 		heard   time.Time     // when the last answer came
@@ -72,7 +73,7 @@ func (k *keeper) keep(ctx context.Context, c *Client, id LeaseID, deadline time.
 		return nil, ErrKeepAliveHalted
 	}
 	if k.mu.kept == nil {
-		k.mu.kept, k.look = map[LeaseID]*kept{}, make(chan struct{}, 1)
+		k.mu.kept, k.mu.stale, k.look = map[LeaseID]*kept{}, map[LeaseID]int{}, make(chan struct{}, 1)
 	}
 	one := k.mu.kept[id]
 	if one == nil {
@@ -107,7 +108,7 @@ func (k *keeper) leave(id LeaseID, out chan *LeaseKeepAliveResponse) {
 	delete(one.listeners, out)
 	close(out)
 	if len(one.listeners) == 0 {
-		delete(k.mu.kept, id)
+		k.endLocked(id)
 		k.wake()
 	}
 }
@@ -117,6 +118,9 @@ func (k *keeper) endLocked(id LeaseID) {
 	for out, stop := range k.mu.kept[id].listeners {
 		stop()
 		close(out)
+	}
+	if !k.mu.kept[id].asked.IsZero() {
+		k.mu.stale[id]++
 	}
 	delete(k.mu.kept, id)
 }
@@ -346,6 +350,7 @@ func (k *keeper) due(now time.Time) (ids []LeaseID, wait time.Duration) {
 func (k *keeper) again() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	clear(k.mu.stale)
 	for _, one := range k.mu.kept {
 		one.next, one.asked = time.Time{}, time.Time{}
 	}
@@ -359,9 +364,15 @@ func (k *keeper) answered(res *LeaseKeepAliveResponse, now time.Time) {
 	one := k.mu.kept[id]
 	k.mu.heard = now
 	switch {
+	case k.mu.stale[id] > 0: // if the lease is kept alive again, this answer proves nothing about the new request
+		if k.mu.stale[id]--; k.mu.stale[id] == 0 {
+			delete(k.mu.stale, id)
+		}
+		return
 	case one == nil:
 		return
 	case res.TTL <= 0:
+		one.asked = time.Time{}
 		k.endLocked(id)
 		k.wake()
 		return

@@ -182,6 +182,33 @@ func TestLeasesAtASlowMemberAreKept(t *testing.T) {
 	}
 }
 
+// Lease 2 keeps the stream open. The first answer for lease 1 is delayed until its caller has left and a second one has come.
+func TestKeepAlive_IgnoresTheAnswerForAnEarlierCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ttls := make(chan int64, 3)
+		defer close(ttls)
+		f := startNear(t, func(c *received) error { return serveKeepAlive(c, func(int64) int64 { return <-ttls }) })
+		c := connectTo(t, Config{Endpoints: []string{f.address}})
+		keep := func(ctx context.Context, id LeaseID) <-chan *LeaseKeepAliveResponse {
+			out, err := c.KeepAlive(ctx, id)
+			require.NoError(t, err)
+			return out
+		}
+		ttls <- 600
+		<-keep(t.Context(), 2)
+		drained(keep(within(t, time.Second), 1))
+		second := keep(t.Context(), 1)
+		synctest.Wait()
+		ttls <- 60
+		ttls <- 0
+		require.Zero(t, drained(second))
+
+		ttls <- 30 // the ID was granted again
+		require.EqualValues(t, 30, (<-keep(t.Context(), 1)).GetTTL())
+		require.Equal(t, 1, f.count(methodLeaseKeepAlive))
+	})
+}
+
 func TestCloseEndsKeepAlives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(c *received) error { return serveKeepAlive(c, func(int64) int64 { return 60 }) })
