@@ -14,8 +14,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 	"etcd.alt/client/naming/endpoints"
 	"etcd.alt/client/naming/resolver"
@@ -191,7 +193,16 @@ func TestEndpoints_WatchAfterCompaction(t *testing.T) {
 		require.NoError(t, m.AddEndpoint(ctx, key, endpoints.Endpoint{Addr: key}))
 	}
 	connection := &cuts{}
-	far, err := client.New(ctx, client.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(connection.intercept)}})
+	old, err := c.Get(ctx, "svc/", client.WithPrefix())
+	require.NoError(t, err)
+	lagging := func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		if r, ok := req.(*etcdserverpb.RangeRequest); ok && r.Serializable {
+			proto.Merge(res.(proto.Message), old)
+			return nil
+		}
+		return next(ctx, method, req, res, conn, options...)
+	}
+	far, err := client.New(ctx, client.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(connection.intercept), grpc.WithUnaryInterceptor(lagging)}})
 	require.NoError(t, err)
 	defer far.Close()
 	reader, err := endpoints.NewManager(far, "svc")

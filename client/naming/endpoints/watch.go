@@ -28,18 +28,22 @@ func (m *manager) NewWatchChannel(ctx context.Context) (WatchChannel, error) {
 
 // watcher feeds one channel.
 type watcher struct {
-	m       *manager
-	known   map[string]bool    // keys of the endpoints that exist once pending is applied
-	pending []*Update          // updates that the reader has not taken; replaced ones have no key
-	latest  map[string]*Update // the newest of pending, by key
-	begun   bool               // the reader has taken the first delivery
-	out     chan []*Update
+	m         *manager
+	known     map[string]bool    // keys of the endpoints that exist once pending is applied
+	pending   []*Update          // updates that the reader has not taken; replaced ones have no key
+	latest    map[string]*Update // the newest of pending, by key
+	begun     bool               // the reader has taken the first delivery
+	out       chan []*Update
+	compacted int64 // the compaction revision that ended the last watch
 }
 
 // relist adds the difference between the known endpoints and the present ones to pending. It
 // returns the revision from which to watch.
 func (w *watcher) relist(ctx context.Context) (next int64, err error) {
 	all, revision, err := w.m.list(ctx, client.WithSerializable())
+	if err == nil && revision < w.compacted { // the list of a lagging member may undo delivered updates
+		all, revision, err = w.m.list(ctx)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -111,6 +115,7 @@ func (w *watcher) follow(ctx context.Context, next int64) error {
 				return context.Canceled
 			}
 			if err := res.Err(); err != nil {
+				w.compacted = res.CompactRevision
 				return err
 			}
 			for _, e := range res.Events {
