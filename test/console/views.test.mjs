@@ -189,6 +189,47 @@ describe('console', { concurrency: 3 }, () => {
     });
   });
 
+  test('a change affects its own key after another one is selected', async () => {
+    await member.fill(['twin/a', 'twin/b']); // at one revision
+    await open(member, 'keys?key=twin/a', async (page) => {
+      const select = (key) => page.evaluate((hash) => { location.hash = hash; }, `#/keys?key=${key}`);
+      const agree = (name) => page.getByRole('dialog').getByRole('button', { name }).click();
+      await button(page, 'Delete').click();
+      await select('twin/b');
+      await page.locator('h2.key', { hasText: 'twin/b' }).waitFor();
+      await agree('Delete');
+      await sees(page, 'Deleted.');
+      assert.deepEqual([await member.get('twin/a'), await member.get('twin/b')], [undefined, 'v']);
+
+      let release;
+      const released = new Promise((resolve) => { release = resolve; });
+      await page.route('**/v3/kv/txn', (route) => released.then(() => route.continue()));
+      await button(page, 'Edit').click();
+      await value(page).fill('mine');
+      await member.put('twin/b', 'theirs');
+      await button(page, 'Save').click();
+      await select('twin/a');
+      await agree('Discard');
+      await sees(page, 'This key does not exist.');
+      release();
+      await sees(page, 'Nothing was saved');
+      assert.equal(await page.getByRole('region', { name: 'Conflict' }).count(), 0);
+    });
+  });
+
+  test('a page of the tree is complete after a failed read', async () => {
+    await member.fill(['retry/a/1', 'retry/a/2', 'retry/b/1']);
+    await open(member, 'leases', async (page) => {
+      let ranges = 0;
+      await page.route('**/v3/kv/range', (route) => (++ranges === 2 ? route.fulfill({ status: 429, json: { code: 8, message: 'busy' } }) : route.continue()));
+      const pages = await page.evaluate(async () => {
+        const level = (await import('./levels.js')).Level.below('retry/');
+        return [await level.page(2).catch(() => 'failed'), await level.page(2)];
+      });
+      assert.deepEqual(pages, ['failed', [{ folder: 'retry/a/' }, { folder: 'retry/b/' }]]);
+    }, { expected: /429/ });
+  });
+
   test('keys are created and deleted, and keep their lease', async () => {
     await open(member, 'keys?new=made/', async (page) => {
       await page.getByLabel('Key', { exact: true }).last().fill('made/\\x01 new');
@@ -368,11 +409,28 @@ describe('console', { concurrency: 3 }, () => {
         await page.getByRole('link', { name: 'Keys' }).click();
         await page.getByRole('textbox', { name: 'Password' }).fill('new');
         await page.keyboard.press('Enter');
-        await item(page, 'app/').waitFor();
+        await item(page, 'one').click();
+        await button(page, 'Edit').click();
+        await value(page).fill('draft');
+        // The token ends while the member is away. The draft stays until the user logs out.
+        const logIn = async () => {
+          await page.getByRole('dialog').getByLabel('User').fill('alice');
+          await page.getByRole('textbox', { name: 'Password' }).fill('new');
+          await page.keyboard.press('Enter');
+          await page.getByRole('dialog').waitFor({ state: 'detached' });
+        };
+        await page.route('**/v3/kv/range', (route) => route.abort());
+        await own.call('auth/user/changepw', { name: 'alice', password: 'new' }, root);
+        await page.getByRole('dialog').waitFor();
+        await page.unroute('**/v3/kv/range');
+        await logIn();
+        assert.equal(await value(page).inputValue(), 'draft');
         await button(page, 'Log out').click();
         await page.getByRole('dialog').getByLabel('User').waitFor();
         assert.equal(await page.getByRole('treeitem').count(), 0);
-      }, { expected: /status of (400|401|403)/ });
+        await logIn();
+        await item(page, 'app/').waitFor();
+      }, { expected: /ERR_FAILED|status of (400|401|403)/ });
     } finally {
       await own.stop();
     }

@@ -148,9 +148,12 @@ async function begin(resumed = false) {
   }
   drawAccount();
   if (session.enabled && !session.token) {
-    open?.controller.abort();
-    open = undefined;
-    main.replaceChildren();
+    if (!(resumed && draft.unsaved)) { // a token that expires during an outage does not discard a draft
+      open?.controller.abort();
+      open = undefined;
+      draft.unsaved = false;
+      main.replaceChildren();
+    }
     askLogin();
   } else if (!draft.unsaved && !(resumed && open?.view?.resumes)) navigate(true);
 }

@@ -166,7 +166,8 @@ export class Detail {
     const body = h('div', { class: 'body' });
     const status = h('div', { role: 'status' });
     const bar = h('div', { class: 'row' });
-    Object.assign(this, { body, status, bar });
+    // Writes use this.shown: this.key changes before the next key is drawn, and while a dialog or a request waits.
+    Object.assign(this, { body, status, bar, shown: { key: this.key, signal } });
     const tabs = () => choice('Part', [['value', 'Value'], ['history', 'History']], tab, (next) => {
       tab = next;
       fill();
@@ -226,13 +227,18 @@ export class Detail {
     focus();
   }
 
-  /** Stores a value over the version kv. */
+  /** Stores a value over the version kv. Returns true if it is saved and its key is still selected. */
   async save(kv, value) {
-    const { saved, current } = await put(this.key, value, kv?.modified ?? 0);
+    const { key, signal } = this.shown;
+    const { saved, current } = await put(key, value, kv?.modified ?? 0);
+    if (saved && !kv?.modified) this.changed(key);
+    if (signal.aborted) {
+      toast(saved ? `Saved ${show(key)}.` : `Nothing was saved: ${show(key)} has changed.`);
+      return false;
+    }
     if (saved) {
       toast('Saved.');
       draft.unsaved = false;
-      if (!kv?.modified) this.changed(this.key);
       this.show(this.key);
       this.element.querySelector('h2')?.focus();
       return true;
@@ -250,21 +256,22 @@ export class Detail {
   }
 
   async remove(kv) {
-    if (!(await confirm('Delete this key?', show(this.key), 'Delete'))) return;
+    const { key, signal } = this.shown;
+    if (!(await confirm('Delete this key?', show(key), 'Delete'))) return;
     try {
-      if (await remove(this.key, kv.modified)) {
+      if (await remove(key, kv.modified)) {
         toast('Deleted.');
-        this.changed(this.key);
+        this.changed(key);
       } else toast('Nothing was deleted: the key has changed. Look at its new value first.');
     } catch (error) {
       toast(error.message);
     }
-    this.show(this.key);
+    if (!signal.aborted) this.show(key);
   }
 
   /** Shows the form for a new key. */
   create(prefix) {
-    this.begin();
+    const signal = this.begin();
     this.key = undefined;
     const name = h('input', { id: 'new-key', value: show(prefix), autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', required: true });
     const status = h('div', { role: 'status' });
@@ -277,8 +284,9 @@ export class Detail {
           name.focus();
           throw new Error('The key has no name.');
         }
+        if (signal.aborted) return false;
         this.key = read(name.value);
-        Object.assign(this, { status, body, bar });
+        Object.assign(this, { status, body, bar, shown: { key: this.key, signal } });
         const saved = await this.save(undefined, value);
         if (saved) go('keys', { key: this.key });
         return saved;

@@ -24,8 +24,18 @@ export class Level {
   /** All keys with a prefix, in the folder that the prefix ends in. */
   static matching(prefix) { return new Level({ base: prefix.slice(0, prefix.lastIndexOf('/') + 1), start: prefix, end: prefixEnd(prefix) }); }
 
-  /** Returns the next entries: {key}, or {folder} with the prefix of its keys. */
+  /** Returns the next entries: {key}, or {folder} with the prefix of its keys. After an error, the next call returns the same page. */
   async page(size, signal) {
+    const start = this.next;
+    try {
+      return await this.#read(size, signal);
+    } catch (error) {
+      this.next = start;
+      throw error;
+    }
+  }
+
+  async #read(size, signal) {
     const entries = [];
     let limit = size;
     while (entries.length < size && !this.done) {
