@@ -154,7 +154,7 @@ func FuzzMessage(f *testing.F) {
 		}
 
 		// A cacheable block must decode to the same fields twice.
-		if new(blockCache).cacheable(in) {
+		if cacheable(in) {
 			var fields [2][]hpack.HeaderField
 			d := hpack.NewDecoder(4096, nil)
 			var err [2]error
@@ -163,6 +163,9 @@ func FuzzMessage(f *testing.F) {
 			}
 			if err[0] == nil && (err[1] != nil || !slices.Equal(fields[0], fields[1])) {
 				t.Fatalf("%x changes the table", in)
+			}
+			if _, missing := d.DecodeFull([]byte{0x80 | 62}); err[0] == nil && missing == nil { // the first index of the dynamic table
+				t.Fatalf("%x adds to the table", in)
 			}
 		}
 

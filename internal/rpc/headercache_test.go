@@ -1,8 +1,12 @@
 package rpc
 
 import (
+	"bytes"
+	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/codes"
 )
 
@@ -40,5 +44,30 @@ func TestHeaderCache_IsPerHeaderBlock(t *testing.T) {
 	ask(p, "had:alice", "who", "alice")
 	ask(p, "had:bob", "who", "bob")
 	ask(p, "had:alice", "who", "alice")
+	for _, end := range []string{"1", "2"} { // a field that is never indexed
+		token := strings.Repeat("t", 1000) + end
+		ask(p, "had:", "who", "alice", "authorization", token)
+		ask(p, "had:alice", "who", "alice", "authorization", token)
+	}
 	ask(rawDial(t, h), "had:", "who", "alice")
+}
+
+// If a block that changes the table were cached, later indices could name the token of another caller.
+func TestCacheable_FindsTheEndOfEachField(t *testing.T) {
+	for _, name := range []string{":path", "authorization", strings.Repeat("n", 300)} {
+		for _, letter := range []string{"a", "\x82", "@"} { // Huffman coding shortens only the first
+			for n := range 2 * maxCachedBytes {
+				var block bytes.Buffer
+				e := hpack.NewEncoder(&block)
+				require.NoError(t, e.WriteField(hpack.HeaderField{Name: name, Value: strings.Repeat(letter, n), Sensitive: true}))
+				require.Equal(t, block.Len() <= maxCachedBytes, cacheable(block.Bytes()), n)
+				require.False(t, cacheable(block.Bytes()[:block.Len()-1]), n)
+				require.NoError(t, e.WriteField(hpack.HeaderField{Name: "token", Value: "t"}))
+				require.False(t, cacheable(block.Bytes()), n)
+			}
+		}
+	}
+	require.True(t, cacheable(bytes.Repeat([]byte{0xff, 0x40}, maxCachedFields)))
+	require.False(t, cacheable(bytes.Repeat([]byte{0x82}, maxCachedFields+1)))
+	require.False(t, cacheable([]byte{hpackTableSize0, 0}))
 }

@@ -75,7 +75,7 @@ func (p *rawPeer) headers(id uint32, path string, end bool, extra ...string) {
 	p.hb.Reset()
 	fields := append([]string{":method", "POST", ":scheme", "http", ":path", "/test.S/" + path, ":authority", "x", "content-type", "application/grpc", "te", "trailers"}, extra...)
 	for i := 0; i < len(fields); i += 2 {
-		p.he.WriteField(hpack.HeaderField{Name: fields[i], Value: fields[i+1]})
+		p.he.WriteField(hpack.HeaderField{Name: fields[i], Value: fields[i+1], Sensitive: fields[i] == "authorization"})
 	}
 	block := p.hb.Bytes()
 	first := block[:min(len(block), maxFrame)]

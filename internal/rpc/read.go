@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -387,7 +386,7 @@ func (c *Conn) onBlock(raw []byte) error {
 	}
 	call := c.newCall()
 	var h *headers
-	if b.cache.cacheable(raw) {
+	if cacheable(raw) {
 		h = &headers{contentLength: -1, userCache: &atomic.Pointer[any]{}}
 	} else {
 		h = call.ownHeaders()
@@ -406,82 +405,6 @@ func (c *Conn) onBlock(raw []byte) error {
 		b.cache.put(raw, h)
 	}
 	return c.onRequest(call, h)
-}
-
-// blockCache has decoded header blocks that do not change HPACK's table: they consist of
-// indices, and of literals without indexing. Such a block has the same meaning until the table
-// changes, and most clients send few different ones.
-type blockCache struct {
-	entries [8]struct {
-		raw []byte
-		h   *headers
-	}
-	next int
-}
-
-// cacheable reports whether a block is short and leaves HPACK's table unchanged. It returns false
-// for encodings that it does not parse.
-func (b *blockCache) cacheable(raw []byte) bool {
-	if len(raw) > 256 {
-		return false
-	}
-	for len(raw) > 0 {
-		first := raw[0]
-		switch {
-		case first >= 0x80: // an index
-			if first == 0xff {
-				return false // the index has several bytes
-			}
-			raw = raw[1:]
-			continue
-		case first >= 0x20: // a literal for the table, or a change of its size
-			return false
-		}
-		texts := 1
-		if index := first & 0x0f; index == 0 {
-			texts = 2 // the name is a literal, too
-			raw = raw[1:]
-		} else if index < 0x0f {
-			raw = raw[1:]
-		} else if len(raw) > 1 && raw[1] < 0x80 {
-			raw = raw[2:]
-		} else {
-			return false
-		}
-		for ; texts > 0; texts-- {
-			if len(raw) == 0 || raw[0]&0x7f == 0x7f || len(raw) < 1+int(raw[0]&0x7f) {
-				return false
-			}
-			raw = raw[1+int(raw[0]&0x7f):]
-		}
-	}
-	return true
-}
-
-func (b *blockCache) find(raw []byte) *headers {
-	for i := range b.entries {
-		if e := &b.entries[i]; e.h != nil && bytes.Equal(e.raw, raw) {
-			return e.h
-		}
-	}
-	return nil
-}
-
-func (b *blockCache) put(raw []byte, h *headers) {
-	e := &b.entries[b.next%len(b.entries)]
-	b.next++
-	e.raw, e.h = append(e.raw[:0], raw...), h
-}
-
-// clear clears the cache, because the block that was just decoded may have changed the table.
-func (b *blockCache) clear() {
-	if b.next == 0 {
-		return
-	}
-	for i := range b.entries {
-		b.entries[i].h = nil
-	}
-	b.next = 0
 }
 
 // assembler assembles a gRPC message from pieces of DATA.
