@@ -154,11 +154,7 @@ func (call *Call) Payload() []byte { return call.payload }
 // message, its own metadata, and the Call itself.
 func (call *Call) RetainedBytes() int {
 	const itself = 1 << 10
-	n := itself + len(call.payload)
-	if call.h.userCache == nil {
-		n += 2 * call.h.size // the strings and their headers
-	}
-	return n
+	return itself + len(call.payload) + 2*call.headerBytes() // the strings and their headers
 }
 
 // Path returns the path of the method.
@@ -434,7 +430,7 @@ func (c *Conn) closeLocked(call *Call) {
 	}
 	call.closed = true
 	delete(c.mu.calls, call.id)
-	c.mu.headers -= call.ownHeaderBytes()
+	c.mu.headers -= call.headerBytes()
 	if call.heapIndex > 0 {
 		c.mu.deadlines.remove(call)
 	}

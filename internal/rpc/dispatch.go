@@ -28,12 +28,12 @@ func (call *Call) ownHeaders() *headers {
 	return call.own
 }
 
-// ownHeaderBytes returns the size of the headers that no other call shares.
-func (call *Call) ownHeaderBytes() int {
-	if call.own == nil {
+// headerBytes returns the size of the call's headers, as it counts towards the limits of memory.
+func (call *Call) headerBytes() int {
+	if call.h.uncounted {
 		return 0
 	}
-	return call.own.size
+	return call.h.size
 }
 
 const (
@@ -144,7 +144,7 @@ func (c *Conn) open(call *Call) {
 	c.mu.Lock()
 	call.sendWindow = c.mu.out.streamWindow
 	c.mu.calls[call.id] = call
-	c.mu.headers += call.ownHeaderBytes()
+	c.mu.headers += call.headerBytes()
 	call.began = c.burstAt
 	if call.m != nil {
 		c.mu.counters.of(call.m).Started++

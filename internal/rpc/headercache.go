@@ -6,6 +6,8 @@ import "bytes"
 const (
 	maxCachedBytes  = 2 << 10
 	maxCachedFields = 64
+	// A longer block counts as memory of each of its calls, because each call may have a different one.
+	maxUncountedBytes = 256
 )
 
 // blockCache has decoded header blocks that do not change HPACK's table: they consist of

@@ -71,3 +71,15 @@ func TestCacheable_FindsTheEndOfEachField(t *testing.T) {
 	require.False(t, cacheable(bytes.Repeat([]byte{0x82}, maxCachedFields+1)))
 	require.False(t, cacheable([]byte{hpackTableSize0, 0}))
 }
+
+func TestHeaderCache_ALongBlockCountsAsMemory(t *testing.T) {
+	h := start(t)
+	p := rawDial(t, h)
+	token := strings.Repeat("t", 2000)
+	for i := range uint32(3) { // the block changes the table, enters the cache, and is found there
+		p.headers(2*i+1, "Keep", false, "authorization", token)
+		p.data(2*i+1, message("x"), true)
+		p.push()
+		require.Greater(t, (<-h.kept).RetainedBytes(), len(token), i)
+	}
+}

@@ -24,6 +24,7 @@ type headers struct {
 	bad    string // why the request is malformed; "" if it is not
 
 	userCache *atomic.Pointer[any] // of Call.SetHeaderCache; nil if the block is not cached
+	uncounted bool                 // the block is cached, and has at most maxUncountedBytes
 }
 
 func (h *headers) reset() {

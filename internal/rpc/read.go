@@ -387,7 +387,7 @@ func (c *Conn) onBlock(raw []byte) error {
 	call := c.newCall()
 	var h *headers
 	if cacheable(raw) {
-		h = &headers{contentLength: -1, userCache: &atomic.Pointer[any]{}}
+		h = &headers{contentLength: -1, userCache: &atomic.Pointer[any]{}, uncounted: len(raw) <= maxUncountedBytes}
 	} else {
 		h = call.ownHeaders()
 	}
