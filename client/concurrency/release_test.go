@@ -2,6 +2,8 @@ package concurrency_test
 
 import (
 	"context"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,6 +66,25 @@ func TestMutex_AFailedUnlockDoesNotCountForOtherMutexes(t *testing.T) {
 	require.NoError(t, next.Lock(within(t)))
 	require.NoError(t, failed.Unlock(within(t)))
 	require.Equal(t, 1, countKeys(t, c, "lock/"), "the repeated Unlock has released the lock of another Mutex")
+}
+
+func TestMutex_UnlockBesideADelayedWrite(t *testing.T) {
+	h, address := &hook{}, open(t)
+	c := connect(t, address)
+	m := concurrency.NewMutex(session(t, h.connect(t, address)), "lock")
+	require.NoError(t, m.Lock(within(t)))
+	write := sync.OnceFunc(func() {
+		_, err := c.Put(within(t), m.Key(), "", client.WithIgnoreLease())
+		require.NoError(t, err)
+	})
+	h.set(func(_ context.Context, method string, _ any, send func() error) error {
+		if strings.HasSuffix(method, "Txn") {
+			write()
+		}
+		return send()
+	})
+	require.NoError(t, m.Unlock(within(t)))
+	require.Zero(t, countKeys(t, c, "lock/"))
 }
 
 func TestBarrier_HoldAfterAFailedRelease(t *testing.T) {

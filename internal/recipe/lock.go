@@ -56,15 +56,25 @@ func (at *place) ownership() *Ownership {
 
 // Abandon deletes the key of a lease for a name, unless used() reports that a call is using the key. The
 // callback runs after the key has been read. If a call writes the key after that, the deletion changes
-// nothing.
+// nothing, and used() is called again: the write may be a delayed one. A key that was created anew stays.
 func Abandon(ctx context.Context, kv KV, name []byte, lease int64, used func() bool) error {
 	key := keyOf(name, lease)
 	res, err := kv.Range(ctx, &etcdserverpb.RangeRequest{Key: key, KeysOnly: true})
-	if err != nil || len(res.Kvs) == 0 || used() {
+	if err != nil || len(res.Kvs) == 0 {
 		return err
 	}
-	_, err = kv.Txn(ctx, &etcdserverpb.TxnRequest{Compare: modified(key, res.Kvs[0].ModRevision), Success: []*etcdserverpb.RequestOp{remove(key)}})
-	return err
+	for now := res.Kvs[0]; now.CreateRevision == res.Kvs[0].CreateRevision && !used(); {
+		txn, err := kv.Txn(ctx, &etcdserverpb.TxnRequest{
+			Compare: modified(key, now.ModRevision),
+			Success: []*etcdserverpb.RequestOp{remove(key)},
+			Failure: []*etcdserverpb.RequestOp{get(&etcdserverpb.RangeRequest{Key: key, KeysOnly: true})},
+		})
+		if err != nil || txn.Succeeded {
+			return err
+		}
+		now = onlyKV(txn.Responses[0].GetResponseRange())
+	}
+	return nil
 }
 
 // NameOf returns the lock or election name in a key of this lease. ok is false if the key does not
