@@ -311,12 +311,15 @@ describe('console', { concurrency: 3 }, () => {
         assert.equal(await page.locator('.events li').count(), 2);
         await own.kill();
         await sees(page, 'The member does not answer.');
+        await page.route('**/v3/watch', (route) => route.abort());
         own.run();
         await own.ready();
         await own.put('w/b', 'lost');
         const { header } = await own.put('w/b', 'kept');
         await own.call('kv/compaction', { revision: header.revision });
+        await page.unroute('**/v3/watch');
         await page.locator('.events li', { hasText: 'kept' }).waitFor();
+        await sees(page, 'are lost: they were compacted.');
         await page.getByText('The member does not answer.').waitFor({ state: 'detached' });
         await button(page, 'Stop').click();
       }, { expected: /ERR_/ });

@@ -98,9 +98,12 @@ export function mount(root, signal) {
   const body = h('div', { class: 'stack' });
   const verdict = h('div', { role: 'status' });
   root.append(h('h1', {}, 'Cluster'), verdict, body);
+  let turn = 0;
   const draw = async () => {
+    const mine = ++turn;
     try {
       const { members, self, status, health, alarms: raised, cluster, revision } = await read(signal);
+      if (mine !== turn) return;
       const lost = members.filter((m) => !m.reached).length;
       const well = health.health === 'true';
       const used = Number(status.dbSizeInUse ?? 0);
@@ -119,7 +122,7 @@ export function mount(root, signal) {
         h('h2', {}, plural(members.length, 'member')),
         h('ul', { class: 'members' }, members.sort((a, b) => (a.name ?? '').localeCompare(b.name ?? '')).map(card)));
     } catch (error) {
-      if (!quiet(error, signal)) body.replaceChildren(notice('bad', error.message));
+      if (!quiet(error, signal) && mine === turn) body.replaceChildren(notice('bad', error.message));
     }
   };
   repeat(3000, signal, draw);

@@ -50,11 +50,14 @@ export function mount(root, signal) {
     await call('v3/lease/revoke', { ID: lease.id }).then(() => { toast('Revoked.'); draw(); }, (error) => toast(error.message));
   };
 
+  let turn = 0;
   const draw = async () => {
+    const mine = ++turn;
     try {
       const { leases = [] } = await call('v3/lease/leases', {}, signal);
       const ids = leases.map((l) => l.ID).filter((id) => !only || hex(id) === only);
       const read = (await Promise.all(ids.slice(0, most).map((id) => readLease(id, signal)))).filter((l) => l.ttl >= 0);
+      if (mine !== turn) return;
       say(status, only ? h('p', {}, `Lease ${only} only. `, h('a', { href: address('leases') }, 'Show all leases')) : ids.length > 0 && h('p', { class: 'quiet' }, plural(ids.length, 'lease')));
       clocks = read.map((lease) => ({ lease, element: h('span') }));
       renew(box, read.length === 0
@@ -68,7 +71,7 @@ export function mount(root, signal) {
       foot.replaceChildren(...(ids.length > most ? [h('button', { type: 'button', onclick: () => { most += pageSize; draw(); } }, 'Show more leases')] : []));
       tick();
     } catch (error) {
-      if (quiet(error, signal)) return;
+      if (quiet(error, signal) || mine !== turn) return;
       box.replaceChildren();
       say(status, notice('bad', error.code === codes.denied ? 'You may not see leases: that needs the permission to read all of their keys.' : error.message));
     }

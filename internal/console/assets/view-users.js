@@ -45,8 +45,9 @@ function question(users) {
         const start = read(key.value);
         const until = { key: '', prefix: prefixEnd(start), range: read(end.value) || '\0' }[scope.value];
         const what = { key: show(start), prefix: `all keys with the prefix ${show(start)}`, range: `all keys from ${show(start)} to ${end.value ? `before ${end.value}` : 'the last'}` }[scope.value];
-        const rights = await rightsOf(user.value);
-        answer.replaceChildren(...['reads', 'writes'].map((verb) => verdict(user.value, rights, verb, interval(start, until), what)));
+        const name = user.value; // another user may be selected during the request
+        const rights = await rightsOf(name);
+        answer.replaceChildren(...['reads', 'writes'].map((verb) => verdict(name, rights, verb, interval(start, until), what)));
       } catch (error) {
         answer.replaceChildren(h('li', {}, error.message));
       }

@@ -70,13 +70,14 @@ export function mount(root, signal) {
     list.replaceChildren();
     counter.replaceChildren();
     let waiting = [];
+    let lost = []; // the notice of compacted events, which stays as long as the list
     const draw = () => {
       if (waiting.length === 0) return;
       total += waiting.length;
       list.prepend(...waiting.slice(-most).reverse().map(row));
       while (list.children.length > most) list.lastElementChild.remove();
       waiting = [];
-      status.replaceChildren();
+      status.replaceChildren(...lost);
       counter.textContent = `Watching ${told}: ${plural(total, 'event')}${total > most ? `, the last ${most} are shown` : ''}`;
     };
     const timer = setInterval(draw, redraw);
@@ -89,11 +90,12 @@ export function mount(root, signal) {
           if (r.canceled) {
             if (!Number(r.compact_revision)) throw new Error(r.cancel_reason || 'The member has ended the watch.');
             next = Number(r.compact_revision);
-            status.replaceChildren(notice('info', `Events before revision ${next} are lost: they were compacted.`));
+            lost = [notice('info', `Events before revision ${next} are lost: they were compacted.`)];
+            status.replaceChildren(...lost);
             break;
           }
           if (r.created) next ||= Number(r.header.revision) + 1;
-          if (r.created && total === 0) status.replaceChildren(empty(`Watching ${told}.`, 'Changes will appear here.'));
+          if (r.created && total === 0) status.replaceChildren(...lost, empty(`Watching ${told}.`, 'Changes will appear here.'));
           const time = new Date().toLocaleTimeString();
           for (const event of r.events ?? []) {
             waiting.push({ time, ...event });
