@@ -264,6 +264,7 @@ func (w *Watch) giveUp(data room) int64 {
 	if w.reserve.size == 0 || data.free >= data.plan.Critical {
 		return 0
 	}
+	w.low.Store(true) // first, so that no put is admitted to the freed space
 	size := w.reserve.size
 	if err := w.reserve.giveUp(); err != nil {
 		w.failed("failed to delete the reserve", err)

@@ -18,6 +18,14 @@ type disk struct {
 	t           *testing.T
 	total, used map[string]int64 // by directory
 	err         error
+	removing    func() // is called before a file is removed; may be nil
+}
+
+func (d *disk) Remove(path string) error {
+	if d.removing != nil {
+		d.removing()
+	}
+	return d.FS.Remove(path)
 }
 
 func (d *disk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
@@ -95,6 +103,16 @@ func TestPlan_LeavesRoomOnDisksOfAllSizes(t *testing.T) {
 	require.Equal(t, Plan{MemTable: 16 * mib, Segment: 64 * mib, Critical: 64 * mib, Low: 128 * mib, Fine: 192 * mib, Reserve: 32 * mib}, PlanFor(1<<30, 0))
 	require.Equal(t, PlanFor(1<<30, 0), PlanFor(1<<60, 0))
 	require.EqualValues(t, 768*mib, PlanFor(1<<60, 1<<50).Low)
+}
+
+func TestWatch_RefusesWritesBeforeItDeletesTheReserve(t *testing.T) {
+	d, w, _ := world(t)
+	looks(w, 20)
+	d.removing = func() { require.False(t, w.Admit(1)) }
+	d.leave("/data", d.reserved())
+	require.True(t, w.Admit(1))
+	w.Look(stored)
+	require.Zero(t, d.reserved())
 }
 
 func TestWatch_RefusesWritesBetweenLowAndFine(t *testing.T) {
