@@ -73,13 +73,19 @@ func TestCacheable_FindsTheEndOfEachField(t *testing.T) {
 }
 
 func TestHeaderCache_ALongBlockCountsAsMemory(t *testing.T) {
-	h := start(t)
+	retained := make(chan int, 1)
+	h := start(t, func(o *Options) {
+		o.Methods = append(o.Methods, Method{Path: "/test.S/Retained", Inline: func(c *Call) {
+			retained <- c.RetainedBytes()
+			c.Reply(rawMessage(""))
+		}})
+	})
 	p := rawDial(t, h)
 	token := strings.Repeat("t", 2000)
 	for i := range uint32(3) { // the block changes the table, enters the cache, and is found there
-		p.headers(2*i+1, "Keep", false, "authorization", token)
+		p.headers(2*i+1, "Retained", false, "authorization", token)
 		p.data(2*i+1, message("x"), true)
 		p.push()
-		require.Greater(t, (<-h.kept).RetainedBytes(), len(token), i)
+		require.Greater(t, <-retained, len(token), i)
 	}
 }
