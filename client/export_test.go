@@ -22,7 +22,7 @@ func (c *Client) AcquireLate(ctx context.Context, key string, release func()) {
 	_, _ = c.leases.acquire(ctx, &in, one, req)
 }
 
-// AcquireAgain tries to cache key as a call whose entry has been dropped meanwhile.
+// AcquireAgain tries to cache key with an entry that the cache has dropped.
 func (c *Client) AcquireAgain(ctx context.Context, key string) {
 	l := c.leases
 	l.mu.Lock()
