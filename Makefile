@@ -123,8 +123,8 @@ leases: build ## kill the leader ROUNDS_OF_LEASES times before leases end, and s
 	LEASE_ROUNDS=$(ROUNDS_OF_LEASES) $(GO) test ./test/fault -run Leases -count=1 -v -timeout 1h
 
 .PHONY: clients languages kubernetes
-clients: ## one client writes, watches, locks and logs in for MINUTES, while members are killed and cut off
-	CLIENT_MINUTES=$(MINUTES) SEED=$(if $(filter file,$(origin SEED)),,$(SEED)) $(GO) test ./test/fault -run TestClient_UnderFaults -count=1 -v -timeout 24h
+clients: ## one client writes, watches, locks and logs in for MINUTES, while members are killed and cut off; then the same time for clients with caches
+	CLIENT_MINUTES=$(MINUTES) SEED=$(if $(filter file,$(origin SEED)),,$(SEED)) $(GO) test ./test/fault -run 'TestClient_UnderFaults|TestLeasing' -count=1 -v -timeout 24h
 
 languages: ## clients in Python and JavaScript against a member
 	./scripts/deps languages

@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,12 +29,10 @@ import (
 // and cut off. No write may be made twice, no watch may leave out an event, only the owner of the lock may write, and no
 // password may be refused. Close must leave no goroutine.
 func TestClient_UnderFaults(t *testing.T) {
-	text := os.Getenv("CLIENT_MINUTES")
-	if text == "" {
+	length := clientTime(t)
+	if length == 0 {
 		t.Skip("CLIENT_MINUTES is not set: see make clients")
 	}
-	minutes, err := strconv.ParseFloat(text, 64)
-	require.NoError(t, err, "CLIENT_MINUTES")
 	s := settingsOfRuns
 	for i := range s.args {
 		s.args[i] = []string{"--bcrypt-cost", "4"}
@@ -49,6 +48,7 @@ func TestClient_UnderFaults(t *testing.T) {
 	for _, h := range c.hosts {
 		l.config.Endpoints = append(l.config.Endpoints, h.Address())
 	}
+	var err error
 	l.Client, err = client.New(t.Context(), l.config)
 	require.NoError(t, err)
 	l.revision.Store(first)
@@ -67,7 +67,7 @@ func TestClient_UnderFaults(t *testing.T) {
 	lasting := &follower{name: "the watch from the beginning"}
 	work.Go(func() { own{l.Client}.watch(ctx, first, lasting.take) })
 
-	for end := time.Now().Add(time.Duration(minutes * float64(time.Minute))); time.Now().Before(end); {
+	for end := time.Now().Add(length); time.Now().Before(end); {
 		r.storm(time.Now().Add(min(epochLength, time.Until(end))))
 		c.heal()
 		c.awaitServing(patience)
@@ -94,6 +94,14 @@ func TestClient_UnderFaults(t *testing.T) {
 		require.NoError(t, one.Close())
 	}
 	require.Eventually(t, func() bool { return routinesOfClients() == "" }, time.Minute, 10*time.Millisecond, "goroutines are left:\n%s", routinesOfClients())
+}
+
+// clientTime returns CLIENT_MINUTES, or 0 if it is not set.
+func clientTime(t *testing.T) time.Duration {
+	t.Helper()
+	minutes, err := strconv.ParseFloat(cmp.Or(os.Getenv("CLIENT_MINUTES"), "0"), 64)
+	require.NoError(t, err, "CLIENT_MINUTES")
+	return time.Duration(minutes * float64(time.Minute))
 }
 
 // routinesOfClients returns the stacks of all goroutines of clients and of their connections.

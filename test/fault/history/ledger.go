@@ -128,15 +128,23 @@ func (l *Ledger) append(revision int64, c Change) {
 
 // Find returns a key at a revision, and whether it exists.
 func (l *Ledger) Find(key string, revision int64) (KV, bool) {
+	if kv := l.version(key, revision); kv.Version > 0 {
+		return kv, true
+	}
+	return KV{}, false
+}
+
+// version returns the version or tombstone of a key at a revision. Before the first put, it returns the zero KV.
+func (l *Ledger) version(key string, revision int64) KV {
 	versions := l.keys[key]
 	i, found := slices.BinarySearchFunc(versions, revision, func(kv KV, r int64) int { return int(kv.Mod - r) })
 	if !found {
 		i--
 	}
-	if i < 0 || versions[i].Version == 0 {
-		return KV{}, false
+	if i < 0 {
+		return KV{}
 	}
-	return versions[i], true
+	return versions[i]
 }
 
 // List returns the keys under a prefix at a revision, in order.
