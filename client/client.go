@@ -46,6 +46,7 @@ type shared struct {
 	logger  *zap.Logger
 	closing sync.Once
 	closed  chan struct{} // closed by Close
+	syncing chan struct{} // has one element during a Sync
 	tasks   recipe.Tasks  // goroutines of watches, of keeper and of sessions
 	watches watches
 	keeper  keeper
@@ -63,7 +64,7 @@ func New(ctx context.Context, config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{shared: &shared{config: config, members: &directory{all: endpoints}, auth: newLogin(config), logger: config.Logger, closed: make(chan struct{})}}
+	c := &Client{shared: &shared{config: config, members: &directory{all: endpoints}, auth: newLogin(config), logger: config.Logger, closed: make(chan struct{}), syncing: make(chan struct{}, 1)}}
 	if c.conn, err = c.connect(c.members); err != nil {
 		return nil, err
 	}

@@ -146,8 +146,14 @@ func (c *Client) SetEndpoints(endpoints ...string) error {
 
 // Sync replaces the endpoints with the client URLs that the voting members of the cluster publish
 // (--advertise-client-urls). This client must be able to reach those URLs. Members that have not
-// started yet are left out.
+// started yet are left out. Concurrent calls take turns, so an older list never replaces a newer one.
 func (c *Client) Sync(ctx context.Context) error {
+	select {
+	case c.syncing <- struct{}{}:
+		defer func() { <-c.syncing }()
+	case <-ctx.Done():
+		return &ended{ctx.Err(), "another Sync is in progress"}
+	}
 	list, err := c.MemberList(ctx)
 	if err != nil {
 		return err
