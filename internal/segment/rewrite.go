@@ -153,10 +153,6 @@ func (l *Log) rewrite(needed func(from, to int64, fn func(Revision) error) error
 		return false, nil
 	}
 	parts = parts[w.first:][:w.count]
-	var before int64
-	for i := range parts {
-		before += parts[i].live.Load()
-	}
 	from, to := parts[0].from, parts[len(parts)-1].to
 	if last := &parts[len(parts)-1]; to == 0 { // the next segment begins with the next transaction
 		to = max(last.last.Main, last.from) + 1
@@ -174,12 +170,15 @@ func (l *Log) rewrite(needed func(from, to int64, fn func(Revision) error) error
 			}
 			return add(&one)
 		})
-	}, func() (dropped int64) {
-		for i := range parts {
-			dropped += parts[i].live.Load()
-		}
-		return before - dropped
 	})
+}
+
+// liveBytes returns the sum of the counts of needed bytes.
+func liveBytes(parts []part) (n int64) {
+	for i := range parts {
+		n += parts[i].live.Load()
+	}
+	return n
 }
 
 // sealed returns a reader, and those of its segments that do not change any more. It waits for a running flush, which may fill the newest
@@ -205,7 +204,7 @@ func (l *Log) Adopt(from int64, fill func(add func(*Record) error) (to int64, er
 	defer l.adopting(false)
 	l.rewriting.Lock()
 	defer l.rewriting.Unlock()
-	return l.replace(nil, from, fill, func() int64 { return 0 })
+	return l.replace(nil, from, fill)
 }
 
 // adopting records whether an Adopt is running. While it runs, Drop may be called for records that are not
@@ -228,8 +227,9 @@ func notReplaced(err error) error {
 }
 
 // replace writes a segment that replaces the parts in old. fill adds the records, and returns the exclusive upper bound
-// of their main revisions. The callback dropped returns how many bytes have become garbage since fill began.
-func (l *Log) replace(old []part, from int64, fill func(add func(*Record) error) (to int64, err error), dropped func() int64) error {
+// of their main revisions.
+func (l *Log) replace(old []part, from int64, fill func(add func(*Record) error) (to int64, err error)) error {
+	before := liveBytes(old)
 	l.writing.Lock()
 	l.writing.number++
 	number := l.writing.number
@@ -261,9 +261,12 @@ func (l *Log) replace(old []part, from int64, fill func(add func(*Record) error)
 	if err != nil {
 		return fmt.Errorf("segment: %w", err)
 	}
-	f.live.Store(w.at - headerBytes)
+	written := w.at - headerBytes
+	f.live.Store(written)
 	l.install(old, &part{file: f, to: to, entries: w.entries, end: w.at, last: w.last})
-	f.live.Add(-dropped()) // from here on, Drop counts in the new segment
+	// From here on, Drop counts in the new segment. Records that were dropped meanwhile are garbage in it, unless fill has left them out.
+	left := liveBytes(old)
+	f.live.Add(-min(before-left, max(written-left, 0)))
 	return nil
 }
 

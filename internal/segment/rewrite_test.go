@@ -500,3 +500,19 @@ func TestRewrite_LimitsTheNumberOfSegments(t *testing.T) {
 	require.InDelta(t, defaultFiles-8, len(names), 8)
 	r.check()
 }
+
+// Some records are dropped after the choice of the segments but before the walk, and others after the walk.
+func TestRewrite_CountsConcurrentDropsOnce(t *testing.T) {
+	r := newRig(t, 1)
+	r.fill(60)
+	require.NoError(t, r.log.Seal())
+	r.drop(0.7)
+	more, err := r.log.Rewrite(func(from, to int64, fn func(Revision) error) error {
+		r.drop(0.3)
+		defer r.drop(0.3)
+		return r.walk(from, to, fn)
+	}, nil)
+	require.NoError(t, err)
+	require.True(t, more)
+	require.EqualValues(t, len(r.needed)*(recordBytes+1000), liveBytes(r.log.mu.now.parts))
+}
