@@ -149,3 +149,28 @@ func returns(t *testing.T, call func() error) (err error) {
 	}
 	return err
 }
+
+// The caller removes the directory of a failed checkpoint. So the engine must have stopped writing to it.
+func TestCheckpoint_OfARetiredStoreWaitsForTheEngine(t *testing.T) {
+	var s *Store
+	var created atomic.Bool
+	var once sync.Once
+	retired := make(chan error, 1)
+	fs := errorfs.Wrap(disk.New(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpMkdirAll && strings.Contains(op.Path, "copy") {
+			once.Do(func() {
+				go func() { retired <- s.Retire() }()
+				<-s.death.signal
+				time.Sleep(100 * time.Millisecond) // long enough for Checkpoint to return, if it does not wait
+				created.Store(true)
+			})
+		}
+		return nil
+	}))
+	s, err := Open(Options{FS: fs, Dir: testDir})
+	require.NoError(t, err)
+	put(t, s, 1, "a")
+	require.ErrorIs(t, s.Checkpoint("/member/copy"), ErrReplaced)
+	require.True(t, created.Load())
+	require.NoError(t, <-retired)
+}

@@ -245,17 +245,18 @@ func (s *Store) Checkpoint(dir string) error {
 			return err
 		}
 		var err error
-		if dead := s.await(func() { err = s.db.Checkpoint(dir) }); dead != nil {
+		// Retire must not end the wait, because the caller could then remove dir before the engine has created it.
+		if dead := s.awaitUntil(s.failed, func() { err = s.db.Checkpoint(dir) }); dead != nil {
 			return dead
 		}
 		if err != nil {
 			return fmt.Errorf("store: checkpoint %s: %w", dir, err)
 		}
-		return nil
+		return s.alive()
 	})
 }
 
-// Compact rewrites the whole store to free the space of deleted records. It is for the simulator and for tests that
+// Compact rewrites the whole store to free the space of deleted records. It is for small stores on a nearly full disk, and for tests that
 // disable automatic compactions.
 func (s *Store) Compact() error {
 	if err := s.enter(); err != nil {
@@ -359,7 +360,10 @@ func (s *Store) enter() error {
 
 // await runs call, an engine operation that may write or wait for a flush, on a goroutine of its own. If the write or
 // the flush fails, call never returns. So await stops waiting when the store dies, and returns the store's fatal error.
-func (s *Store) await(call func()) error {
+func (s *Store) await(call func()) error { return s.awaitUntil(s.death.signal, call) }
+
+// awaitUntil is await, but stops waiting only when end is closed. The store must then be dead, or about to die.
+func (s *Store) awaitUntil(end <-chan struct{}, call func()) error {
 	returned := make(chan error, 1)
 	go func() {
 		err := s.enter()
@@ -372,7 +376,8 @@ func (s *Store) await(call func()) error {
 	select {
 	case err := <-returned:
 		return err
-	case <-s.death.signal:
+	case <-end:
+		<-s.death.signal
 		return s.death.err
 	}
 }
