@@ -73,7 +73,7 @@ func (m *Member) routineLook() {
 				if err := s.StartFlush(); err != nil && !errors.Is(err, store.ErrReplaced) {
 					m.fail(err)
 				}
-				m.rewrite(&rewritten)
+				m.rewrite(&rewritten, t.C)
 				s.Reclaim()
 			}
 			low := m.space.Low()
@@ -92,14 +92,27 @@ func (m *Member) routineLook() {
 // rewrite compacts the store if it is small, the disk has room for a copy, and there was a flush
 // since the last rewrite. *done is the store's number of flushes at the last rewrite. By itself the
 // engine compacts only after many deletions, which may never come while space is low. The
-// compaction blocks routineLook, so meanwhile the space is not measured and no put is admitted.
-func (m *Member) rewrite(done *uint64) {
+// compaction blocks routineLook, so meanwhile no put is admitted. Other members and other programs
+// may still fill the disk, so rewrite checks the reserve at each tick.
+func (m *Member) rewrite(done *uint64, ticks <-chan time.Time) {
 	s := m.state.Data.Store()
 	stored, err := s.DiskBytes()
-	if n := s.Flushes(); err == nil && n != *done && m.space.RoomToRewrite(int64(stored)) {
-		*done = n
-		if err := s.Compact(); err != nil && !errors.Is(err, store.ErrReplaced) {
-			m.logger.Warn("failed to compact the store", zap.Error(err))
+	n := s.Flushes()
+	if err != nil || n == *done || !m.space.RoomToRewrite(int64(stored)) {
+		return
+	}
+	*done = n
+	compacted := make(chan error)
+	go func() { compacted <- s.Compact() }()
+	for {
+		select {
+		case <-ticks:
+			m.space.CheckReserve()
+		case err := <-compacted:
+			if err != nil && !errors.Is(err, store.ErrReplaced) {
+				m.logger.Warn("failed to compact the store", zap.Error(err))
+			}
+			return
 		}
 	}
 }

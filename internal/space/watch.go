@@ -27,7 +27,7 @@ const amplification = 3
 // the pause the reserve is not written, and further failures are not logged.
 const retryLooks = 240
 
-// Watch reports whether there is disk space for writes. Its owner calls Look, KeepReserve and
+// Watch reports whether there is disk space for writes. Its owner calls Look, CheckReserve, KeepReserve and
 // RoomToRewrite; any goroutine may call the other methods.
 type Watch struct {
 	o       Options
@@ -257,6 +257,13 @@ func fieldsOf(rooms []room) []zap.Field {
 		return nil
 	}
 	return least.fields()
+}
+
+// CheckReserve measures the free space, and deletes the reserve if very little is left. Unlike Look, it never ends the refusal of writes.
+func (w *Watch) CheckReserve() {
+	if data, ok := w.measure(w.o.Data, w.stored.Load()); ok {
+		w.giveUp(data)
+	}
 }
 
 // giveUp deletes the reserve if very little space is left, and returns the freed bytes.

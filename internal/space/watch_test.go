@@ -115,6 +115,19 @@ func TestWatch_RefusesWritesBeforeItDeletesTheReserve(t *testing.T) {
 	require.Zero(t, d.reserved())
 }
 
+func TestCheckReserve_DeletesItAndAdmitsNothing(t *testing.T) {
+	d, w, _ := world(t)
+	looks(w, 20)
+	w.CheckReserve()
+	require.NotZero(t, d.reserved())
+	d.leave("/data", d.reserved())
+	w.CheckReserve()
+	require.Zero(t, d.reserved())
+	d.leave("/data", size)
+	w.CheckReserve()
+	require.False(t, w.Admit(1))
+}
+
 func TestWatch_RefusesWritesBetweenLowAndFine(t *testing.T) {
 	d, w, said := world(t)
 	p := PlanFor(size, stored)
