@@ -32,7 +32,7 @@ func alarms(t *testing.T, conn *grpc.ClientConn, r *etcdserverpb.AlarmRequest) [
 	return res.Alarms
 }
 
-// raised waits until the alarm is raised. The first refused write only proposes it.
+// raised waits until the alarm is raised.
 func raised(t *testing.T, conn *grpc.ClientConn) []*etcdserverpb.AlarmMember {
 	t.Helper()
 	var list []*etcdserverpb.AlarmMember
@@ -117,6 +117,20 @@ func TestQuota_OfAMemberWithoutClients(t *testing.T) {
 	}
 	require.Equal(t, members[1].state.Data.Identity.MemberID, raised(t, conn)[0].MemberID)
 	require.ErrorContains(t, put(t, conn, "k", 1), noSpace)
+}
+
+func TestQuota_TheAlarmPrecedesTheError(t *testing.T) {
+	t.Parallel()
+	configs := steadyClusterOf(t, 2)
+	configs[0].QuotaBytes = 64 << 10
+	members := startAll(t, configs)
+	conn, other := dial(t, members[0]), dial(t, members[1])
+	for range 10 {
+		require.ErrorContains(t, put(t, conn, "k", 65<<10), noSpace)
+		list := alarms(t, other, &etcdserverpb.AlarmRequest{})
+		require.Len(t, list, 1)
+		alarms(t, conn, &etcdserverpb.AlarmRequest{Action: etcdserverpb.AlarmRequest_DEACTIVATE, MemberID: list[0].MemberID, Alarm: list[0].Alarm})
+	}
 }
 
 func TestNegativeQuota_MeansNoQuota(t *testing.T) {

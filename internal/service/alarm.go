@@ -1,8 +1,11 @@
 package service
 
 import (
+	"errors"
+
 	"go.uber.org/zap"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/member"
@@ -67,6 +70,13 @@ func (s *Service) hasRoom(cost, copied int64) bool {
 	return cost == 0 || s.c.Space.Admit(cost+copied)
 }
 
+// refuse fails a write with err. If that is errs.NoSpace while the alarm is being raised, the answer waits for the alarm.
+func (s *Service) refuse(c *rpc.Call, err error) {
+	if !errors.Is(err, errs.NoSpace) || !s.raising.hold(c) {
+		fail(c, err)
+	}
+}
+
 // CheckQuota raises the alarm NOSPACE if the data has filled this member's quota, and no member has that alarm. It
 // is for writes that other members have admitted under a larger quota. It does not block.
 func (s *Service) CheckQuota() {
@@ -82,7 +92,7 @@ func (s *Service) CheckQuota() {
 // A member that lags may not have applied the compaction that freed the space. So a request of this cost must
 // still exceed the quota after a barrier.
 func (s *Service) raiseNoSpace(cost int64) {
-	if members := s.c.Machine.View().Members; members.Raise(s.ownNoSpace()) == members || !s.raising.CompareAndSwap(false, true) {
+	if members := s.c.Machine.View().Members; members.Raise(s.ownNoSpace()) == members || !s.raising.begin() {
 		return
 	}
 	if s.c.Replica.CanReadLocally() {
@@ -144,5 +154,8 @@ func (r raised) Done(_ any, err error) {
 	if err != nil {
 		r.service.c.Logger.Warn("failed to raise alarm NOSPACE", zap.Error(err))
 	}
-	r.service.raising.Store(false)
+	for _, c := range r.service.raising.end() {
+		fail(c, errs.NoSpace)
+		c.Flush()
+	}
 }

@@ -174,7 +174,7 @@ func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, ad
 		err = errs.NoSpace
 	}
 	if err != nil {
-		fail(c, err)
+		s.refuse(c, err)
 		return
 	}
 	if r.PrevKv && !admitted {
@@ -333,7 +333,7 @@ func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload [
 		err = errs.NoSpace
 	}
 	if err != nil {
-		fail(c, err)
+		s.refuse(c, err)
 		return
 	}
 	huge := s.mayOverflow(copied, func(v *mvcc.View, room *mvcc.Room) bool { return namesOfTxnFit(v, r, room) })

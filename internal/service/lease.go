@@ -37,7 +37,7 @@ var errOrphans = status.Error(codes.FailedPrecondition, "etcdserver: keys of a m
 // beginGrant checks and proposes a grant. caughtUp is as for beginPut.
 func (s *Service) beginGrant(c *rpc.Call, id, ttl int64, caughtUp bool) {
 	if !s.hasRoom(machine.CostOfGrant, 0) {
-		fail(c, errs.NoSpace)
+		s.refuse(c, errs.NoSpace)
 		return
 	}
 	by, err := s.access.CallerPermissions(c)

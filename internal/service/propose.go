@@ -36,7 +36,7 @@ func (p *proposed) Done(result any, err error) {
 		if errors.Is(err, machine.ErrOverQuota) {
 			p.service.raiseNoSpace(int64(len(p.message)) + costSlack)
 		}
-		fail(p.call, err)
+		p.service.refuse(p.call, err)
 	} else {
 		p.answer(p.service, p.call, result.(*machine.Result))
 	}

@@ -103,7 +103,7 @@ type Service struct {
 	access   *access.Guard
 	lessor   *lessor.Lessor
 	workers  workers
-	raising  atomic.Bool // the proposal of this member's NOSPACE alarm is pending
+	raising  raising
 
 	counts       *counts
 	promotions   promotions
