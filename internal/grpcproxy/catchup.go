@@ -83,14 +83,16 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 	silent := creation.begin(func() { cancel(errHangs) })
 	defer silent.Stop()
 	creation.wait()
-	settled := time.AfterFunc(quiet, func() { cancel(errCaughtUp) })
-	settled.Stop()
-	defer settled.Stop()
-	for {
+	for complete := false; ; { // complete: the last message has ended a response
 		var message raw
-		if err := up.RecvMsg(&message); err != nil {
-			if why := context.Cause(ctx); errors.Is(why, errCaughtUp) || errors.Is(why, errHangs) {
-				return why
+		if complete {
+			err = receiveUnlessQuiet(up, &message, cancel)
+		} else {
+			err = up.RecvMsg(&message)
+		}
+		if err != nil {
+			if errors.Is(context.Cause(ctx), errHangs) {
+				return errHangs
 			}
 			return err
 		}
@@ -100,14 +102,22 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 		}
 		g.p.sawRevision(r.header.revision)
 		silent.Stop()
-		settled.Stop()
 		if ended, err := w.receive(&r); ended || err != nil {
 			return err
 		}
-		if !r.fragment {
-			settled.Reset(quiet)
-		}
+		complete = !r.fragment
 	}
+}
+
+// receiveUnlessQuiet receives a message. If that takes longer than quiet, it cancels the stream and returns errCaughtUp. It does
+// so even if a message arrives at that moment, because that may be a fragment, and the rest would never come.
+func receiveUnlessQuiet(up grpc.ClientStream, message *raw, cancel context.CancelCauseFunc) error {
+	timer := time.AfterFunc(quiet, func() { cancel(nil) })
+	err := up.RecvMsg(message)
+	if !timer.Stop() {
+		return errCaughtUp
+	}
+	return err
 }
 
 // receive handles a response of the watcher's own stream. It blocks until the client has room for events.
