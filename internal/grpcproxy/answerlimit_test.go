@@ -189,23 +189,33 @@ func TestKeepAlive_RetriesTheLeasesOfAStreamTogether(t *testing.T) {
 }
 
 // A member skips a range that has timed out while it waited. For that it needs the deadline of the proxy's client.
-func TestRelay_ForwardsTheDeadlineOfARange(t *testing.T) {
-	var left atomic.Int64
+func TestRelay_ForwardsTheDeadlineOfReads(t *testing.T) {
+	var forwarded atomic.Pointer[time.Time]
 	r := to(t, fakeMember(t, func(s grpc.ServerStream) error {
-		var request etcdserverpb.RangeRequest
-		if path, _ := grpc.MethodFromServerStream(s); path != rangePath || s.RecvMsg(&request) != nil {
+		if path, _ := grpc.MethodFromServerStream(s); !quick[path] || s.RecvMsg(&etcdserverpb.StatusRequest{}) != nil {
 			return hangs(s)
 		}
 		// Only the connections of ask send a user agent.
-		if string(request.Key) == "k" && len(metadata.ValueFromIncomingContext(s.Context(), "user-agent")) == 0 {
+		if len(metadata.ValueFromIncomingContext(s.Context(), "user-agent")) == 0 && len(metadata.ValueFromIncomingContext(s.Context(), "token")) > 0 {
 			deadline, _ := s.Context().Deadline()
-			left.Store(int64(time.Until(deadline)))
+			forwarded.Store(&deadline)
 		}
 		return s.SendMsg(&etcdserverpb.RangeResponse{})
 	}))
-	for left.Load() == 0 {
-		require.NoError(t, r.conn.Invoke(r.ctx, rangePath, &etcdserverpb.RangeRequest{Key: []byte("k")}, &etcdserverpb.RangeResponse{}))
+	deadlineOf := func(path string, request any) time.Time {
+		for forwarded.Store(nil); forwarded.Load() == nil; {
+			require.NoError(t, r.conn.Invoke(metadata.AppendToOutgoingContext(r.ctx, "token", "t"), path, request, &etcdserverpb.RangeResponse{}))
+		}
+		return *forwarded.Load()
 	}
 	deadline, _ := r.ctx.Deadline()
-	require.InDelta(t, time.Until(deadline).Seconds(), time.Duration(left.Load()).Seconds(), 20)
+	get := &etcdserverpb.RangeRequest{Key: []byte("k")}
+	require.WithinDuration(t, deadline, deadlineOf(rangePath, get), 20*time.Second)
+	txn := &etcdserverpb.TxnRequest{
+		Compare: []*etcdserverpb.Compare{{Key: get.Key}},
+		Success: []*etcdserverpb.RequestOp{{Request: &etcdserverpb.RequestOp_RequestRange{RequestRange: get}}},
+	}
+	require.WithinDuration(t, deadline, deadlineOf(txnPath, txn), 20*time.Second)
+	txn.Failure = []*etcdserverpb.RequestOp{{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: &etcdserverpb.PutRequest{Key: get.Key}}}}
+	require.Zero(t, deadlineOf(txnPath, txn))
 }

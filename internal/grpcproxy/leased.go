@@ -16,10 +16,10 @@ import (
 
 // leasedCalls has a request constructor for each method that goes through Config.Leased.
 var leasedCalls = map[string]func() message{
-	rangePath:                      func() message { return &etcdserverpb.RangeRequest{} },
-	"/etcdserverpb.KV/Put":         func() message { return &etcdserverpb.PutRequest{} },
-	"/etcdserverpb.KV/DeleteRange": func() message { return &etcdserverpb.DeleteRangeRequest{} },
-	txnPath:                        func() message { return &etcdserverpb.TxnRequest{} },
+	rangePath:  func() message { return &etcdserverpb.RangeRequest{} },
+	putPath:    func() message { return &etcdserverpb.PutRequest{} },
+	deletePath: func() message { return &etcdserverpb.DeleteRangeRequest{} },
+	txnPath:    func() message { return &etcdserverpb.TxnRequest{} },
 }
 
 // leasingOverhead is the allowance, in bytes, for the leasing key comparisons that are added to a request.

@@ -76,7 +76,7 @@ type Proxy struct {
 
 	ahead    *semaphore.Weighted // renewals that are repeated in advance; see mostAlone
 	held     atomic.Int64        // bytes of calls that wait for a member
-	seen     atomic.Int64        // the highest revision in an answer
+	seen     atomic.Int64        // the highest revision in an answer; see also detectRestore
 	checks   sync.Map            // the recent check of each member address, as a func() bool; see routineCheck
 	cache    *cache
 	watches  *watches
@@ -220,9 +220,11 @@ func (p *Proxy) methods() []rpc.Method {
 	return all
 }
 
-// The methods that have their own handlers instead of being relayed.
+// The methods that the proxy does not only relay.
 const (
 	rangePath      = "/etcdserverpb.KV/Range"
+	putPath        = "/etcdserverpb.KV/Put"
+	deletePath     = "/etcdserverpb.KV/DeleteRange"
 	txnPath        = "/etcdserverpb.KV/Txn"
 	memberListPath = "/etcdserverpb.Cluster/MemberList"
 	watchPath      = "/etcdserverpb.Watch/Watch"

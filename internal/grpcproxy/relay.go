@@ -17,6 +17,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/caller"
+	"etcd.alt/internal/pbwire"
 	"etcd.alt/internal/rpc"
 )
 
@@ -35,8 +36,8 @@ func (p *Proxy) relay(c *rpc.Call) {
 // be forwarded.
 var quick = map[string]bool{
 	rangePath:                             true,
-	"/etcdserverpb.KV/Put":                true,
-	"/etcdserverpb.KV/DeleteRange":        true,
+	putPath:                               true,
+	deletePath:                            true,
 	txnPath:                               true,
 	"/etcdserverpb.Lease/LeaseGrant":      true,
 	"/etcdserverpb.Lease/LeaseRevoke":     true,
@@ -49,6 +50,7 @@ type passing struct {
 	call    *rpc.Call
 	request []byte // with the namespace applied; nil unless a retry or the cache may need it
 	held    int64
+	seen    int64 // Proxy.seen before the request was sent
 	keep    func(answer raw)
 	led     bool // the call was sent with the hasleader header
 	refused int  // number of refusals for lack of a leader
@@ -62,7 +64,7 @@ func (p *Proxy) send(c *rpc.Call, keep func(answer raw)) bool {
 	if limited || !quick[c.Path()] || p.isLeased(c.Path(), p.originOfCall(c).metadata) {
 		return false
 	}
-	one := &passing{p: p, call: c, keep: keep, held: int64(c.RetainedBytes())}
+	one := &passing{p: p, call: c, keep: keep, held: int64(c.RetainedBytes()), seen: p.seen.Load()}
 	request, err := p.inward(c.Path(), c.Payload())
 	if err != nil {
 		return false
@@ -84,8 +86,8 @@ func (one *passing) send(request []byte) bool {
 	if one.led = len(p.endpoints()) > 1 && one.request != nil && one.keep == nil && one.refused < 2*len(p.endpoints()); one.led {
 		block = from.led
 	}
-	// An overloaded member skips ranges that have timed out. Writes get no deadline, because the cache needs their answers.
-	if deadline, ok := one.call.Deadline(); ok && one.call.Path() == rangePath {
+	// An overloaded member skips reads that have timed out. Writes get no deadline, because the cache needs their answers.
+	if deadline, ok := one.call.Deadline(); ok && onlyReads(one.call.Path(), request) {
 		block = caller.AppendTimeout(slices.Clip(block), time.Until(deadline))
 	}
 	if p.held.Add(one.held) <= maxHeld && p.express.Send(block, request, one) {
@@ -93,6 +95,11 @@ func (one *passing) send(request []byte) bool {
 	}
 	p.held.Add(-one.held)
 	return false
+}
+
+// onlyReads reports whether a request is a range, or a transaction of ranges.
+func onlyReads(path string, request []byte) bool {
+	return path == rangePath || path == txnPath && pbwire.OnlyRanges(request)
 }
 
 // Answered implements caller.Answerer.
@@ -110,6 +117,7 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 		b.FailStatus(one.call, failure)
 		return
 	}
+	p.detectRestore(one.call.Path(), one.request, one.seen, revision)
 	p.sawRevision(revision)
 	out, err := p.outward(one.call.Path(), answer)
 	if err != nil {
@@ -177,6 +185,7 @@ func (p *Proxy) invoke(ctx context.Context, md metadata.MD, path string, request
 	await(ctx, p.conn)
 	var answer raw
 	ctx = metadata.NewOutgoingContext(ctx, md)
+	seen := p.seen.Load()
 	switch {
 	case p.isLeased(path, md):
 		answer, err = p.execute(ctx, path, request)
@@ -189,6 +198,7 @@ func (p *Proxy) invoke(ctx context.Context, md metadata.MD, path string, request
 	if err != nil {
 		return nil, err
 	}
+	p.detectRestore(path, request, seen, revisionOf(answer))
 	p.sawRevision(revisionOf(answer))
 	return p.outward(path, answer)
 }

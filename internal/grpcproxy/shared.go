@@ -187,8 +187,8 @@ func (g *group) follow(leaderless bool) error {
 	}
 }
 
-// errBroken ends a client's stream if a fragmented response cannot be completed, or if the member refuses to resume a
-// watch. The client then resumes after the last events that it has.
+// errBroken ends a client's stream if a fragmented response cannot be completed, if the member refuses to resume a
+// watch, or if the cluster was restored. The client then resumes after the last events that it has.
 var errBroken = status.Error(codes.Unavailable, "etcdserver: a watch was interrupted")
 
 // resume creates all watches on a new stream. Each starts after the last revision that it has delivered.
@@ -324,15 +324,14 @@ func (g *group) createdLocked(sh *shared, r *response) {
 		if w.gone {
 			continue
 		}
-		h, join := r.header, sh
-		if i := slices.IndexFunc(others, func(o *shared) bool { return o.serves(w, h.revision) }); i >= 0 {
+		if w.next == 0 {
+			w.next = r.header.revision + 1
+		}
+		join := sh
+		if i := slices.IndexFunc(others, func(o *shared) bool { return o.serves(w.next) }); i >= 0 {
 			join = others[i]
 		}
-		if w.next == 0 {
-			h.revision = max(h.revision, join.last)
-			w.next = h.revision + 1
-		}
-		if g.announceLocked(w, h) {
+		if g.announceLocked(w, r.header) {
 			g.attachLocked(w, join)
 		}
 	}
@@ -341,14 +340,9 @@ func (g *group) createdLocked(sh *shared, r *response) {
 	}
 }
 
-// serves reports whether sh can still deliver all events that w needs. created is the revision at which the member
-// accepted w.
-func (sh *shared) serves(w *watcher, created int64) bool {
-	if w.next > 0 {
-		return sh.last < w.next
-	}
-	return sh.events || sh.last <= created // otherwise the watch begins in the future
-}
+// serves reports whether sh can still deliver all events from a revision on. After a restore of the cluster, a resumed
+// watch may start far above both its last event and the member's revision.
+func (sh *shared) serves(from int64) bool { return sh.last < from && sh.start <= from }
 
 // handOutLocked gives events to all watchers of a watch. If a client does not read fast enough, its watcher lags, and
 // catches up by itself later.

@@ -41,6 +41,16 @@ func (ws *watches) end(why error) {
 	}
 }
 
+// interrupt ends all streams with errBroken. Their clients resume them in new groups.
+func (ws *watches) interrupt() {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for _, g := range ws.mu.groups {
+		g.end(errBroken)
+	}
+	clear(ws.mu.groups)
+}
+
 // join returns the group of an identity. leave must follow.
 func (ws *watches) join(from *origin) (*group, error) {
 	ws.mu.Lock()
