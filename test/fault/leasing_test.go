@@ -116,7 +116,7 @@ func (c *caches) draw(rng *rand.Rand, key string, owner int, seen int64) *histor
 	return o
 }
 
-// sentKey is the context key of a *bool, which lossyLink sets for each request.
+// sentKey is the context key of an *atomic.Bool, which lossyLink sets for each request.
 type sentKey struct{}
 
 // countingHits is a client that counts the operations without a request.
@@ -127,9 +127,9 @@ type countingHits struct {
 
 // ask implements asker.
 func (c countingHits) ask(ctx context.Context, o *history.Op) error {
-	sent := false
+	var sent atomic.Bool
 	err := c.own.ask(context.WithValue(ctx, sentKey{}, &sent), o)
-	if err == nil && !sent {
+	if err == nil && !sent.Load() {
 		c.hits.Add(1)
 	}
 	return err
@@ -151,8 +151,8 @@ func (l *lossyLink) intercept(ctx context.Context, method string, req, res any, 
 			outside.Pause(ctx, rand.N(15*time.Millisecond))
 		}
 	}
-	if sent, ok := ctx.Value(sentKey{}).(*bool); ok {
-		*sent = true
+	if sent, ok := ctx.Value(sentKey{}).(*atomic.Bool); ok {
+		sent.Store(true)
 		if rand.IntN(25) == 0 {
 			req, res := proto.Clone(req.(proto.Message)), proto.Clone(res.(proto.Message))
 			l.late.Go(func() {
