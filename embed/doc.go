@@ -29,6 +29,9 @@
 // directory of its own. After a crash of the program, the next Start continues with all acknowledged
 // writes.
 //
+// After a failed write to the disk, or if the disk of the archive does not answer, the data directory may stay locked until the
+// program ends. Restart the program in that case.
+//
 // # Several members
 //
 // One program can run several members, even of the same cluster. Members of a cluster talk over TCP, so

@@ -230,7 +230,7 @@ func (m *Member) dial(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
-// Close stops the member. It returns when the data directory is closed. It may be called more than
+// Close stops the member. It returns when the data directory is closed; the package documentation has the exceptions. It may be called more than
 // once. If the member leads a cluster, it first transfers its leadership.
 func (m *Member) Close() error {
 	m.cancel()
