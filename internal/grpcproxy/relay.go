@@ -117,7 +117,7 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 		b.FailStatus(one.call, failure)
 		return
 	}
-	p.detectRestore(one.call.Path(), one.request, one.seen, revision)
+	p.detectRestore(one.call.Path(), answer, revision, one.seen)
 	p.sawRevision(revision)
 	out, err := p.outward(one.call.Path(), answer)
 	if err != nil {
@@ -198,7 +198,7 @@ func (p *Proxy) invoke(ctx context.Context, md metadata.MD, path string, request
 	if err != nil {
 		return nil, err
 	}
-	p.detectRestore(path, request, seen, revisionOf(answer))
+	p.detectRestore(path, answer, revisionOf(answer), seen)
 	p.sawRevision(revisionOf(answer))
 	return p.outward(path, answer)
 }

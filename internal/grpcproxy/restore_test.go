@@ -61,21 +61,19 @@ func TestRestore_ANewWatcherGetsItsEvents(t *testing.T) {
 	}
 }
 
-func TestRestore_IsDetectedByWritesAndLists(t *testing.T) {
+func TestRestore_IsDetectedByWrites(t *testing.T) {
 	for _, limit := range []int{0, 1 << 20} { // with a limit, calls go through ask
 		r := newRig(t, func(c *Config) { c.MaxRecvBytes = limit })
 		c := r.client(r.proxy)
-		for _, op := range []client.Op{client.OpGet("k", client.WithPrefix()), client.OpDelete("k"), client.OpPut("k", "v")} {
+		for _, op := range []client.Op{client.OpTxn(nil, []client.Op{client.OpPut("k", "v")}, nil), client.OpDelete("k"), client.OpPut("k", "v")} {
 			old := r.watch("")
 			old.create(watchOf("other"))
 			r.p.sawRevision(1000)
 
-			stale := client.OpGet("k", client.WithPrefix(), client.WithSerializable())
-			_, err := c.Do(r.ctx, stale)
+			read := client.OpGet("k", client.WithPrefix())
+			_, err := c.Do(r.ctx, read)
 			require.NoError(t, err)
-			_, err = c.Txn().Then(stale).Commit(r.ctx)
-			require.NoError(t, err)
-			_, err = c.Get(r.ctx, "k")
+			_, err = c.Txn().Then(read).Commit(r.ctx)
 			require.NoError(t, err)
 			require.EqualValues(t, 1000, r.p.seen.Load(), "these answers may be old without a restore")
 
