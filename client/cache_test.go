@@ -126,3 +126,56 @@ func TestCache_WaitAndLatest(t *testing.T) {
 	require.ErrorIs(t, k.Err(), client.ErrClosed)
 	require.Equal(t, 1, k.View().Len())
 }
+
+// The member sends no progress responses on a stream with a watch of a future revision.
+func TestCaches_WorkBesideAWatchOfAFutureRevision(t *testing.T) {
+	t.Parallel()
+	c, ctx := open(t)
+	require.True(t, next(t, c.Watch(ctx, "k", client.WithRev(1000), client.WithCreatedNotify())).Created)
+	t.Run("Latest", func(t *testing.T) {
+		k, err := cache.New(ctx, c, "p/")
+		require.NoError(t, err)
+		defer k.Close()
+		_, err = c.Put(ctx, "other", "v")
+		require.NoError(t, err)
+		soon, cancel := context.WithTimeout(ctx, 20*time.Second)
+		defer cancel()
+		_, err = k.Latest(soon)
+		require.NoError(t, err)
+	})
+	t.Run("Leasing", func(t *testing.T) {
+		_, release := c.LeasingFor("leases/", 3)
+		defer release()
+		// Without progress responses, each lease would be given up after less than 5 s.
+		since := map[int64]time.Time{}
+		require.Eventually(t, func() bool {
+			res, err := c.Leases(ctx)
+			if err != nil || len(res.Leases) != 1 {
+				return false
+			}
+			id := res.Leases[0].ID
+			if since[id].IsZero() {
+				since[id] = time.Now()
+			}
+			return time.Since(since[id]) > 6*time.Second
+		}, 30*time.Second, 100*time.Millisecond)
+	})
+}
+
+func TestCache_LatestFailsAfterARestore(t *testing.T) {
+	c, ctx := open(t)
+	restored, _ := open(t)
+	_, err := c.Put(ctx, "p/k", "lost")
+	require.NoError(t, err)
+	k, err := cache.New(ctx, c, "p/")
+	require.NoError(t, err)
+	defer k.Close()
+	require.NoError(t, c.SetEndpoints(restored.Endpoints()...))
+	require.Eventually(t, func() bool { _, err := k.Latest(ctx); return err != nil }, 20*time.Second, time.Millisecond)
+	require.ErrorIs(t, k.Err(), cache.ErrRestored)
+
+	_, err = restored.Put(ctx, "p/k", "new")
+	require.NoError(t, err)
+	_, err = k.Latest(ctx)
+	require.ErrorIs(t, err, cache.ErrRestored, "the cluster has reached the revision of the cache again")
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/errs"
@@ -141,7 +142,8 @@ func (l *leasing) hold(ctx context.Context) error {
 	defer l.end(id)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	requests := l.c.Watch(ctx, l.prefix, WithPrefix(), WithRev(grant.Header.Revision+1))
+	// The metadata selects a separate stream, because a watch of a future revision stops the progress responses of its stream.
+	requests := l.c.Watch(metadata.AppendToOutgoingContext(ctx, "watch-stream", "leasing"), l.prefix, WithPrefix(), WithRev(grant.Header.Revision+1))
 	type renewal struct {
 		revision int64
 		err      error

@@ -77,7 +77,7 @@ func refusedWatch(err error) WatchChan {
 
 // RequestProgress asks for a progress notification on all watches of the client. It does not wait
 // for them. A member answers for all watches of a stream together, when it has delivered all their
-// events.
+// events. A watch of a future revision delays the answer. Watches share a stream only if their contexts have the same metadata.
 func (c *Client) RequestProgress() { c.watches.requestProgress() }
 
 // lastResponse returns the response with which a watch ends.

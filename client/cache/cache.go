@@ -33,6 +33,7 @@ import (
 	"time"
 
 	"github.com/tidwall/btree"
+	"google.golang.org/grpc/metadata"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
@@ -41,6 +42,9 @@ import (
 
 // ErrClosed is returned by a cache that was closed.
 var ErrClosed = errors.New("cache: closed")
+
+// ErrRestored ends a cache if Latest finds the cluster at a lower revision than the cache. The program must create a new cache.
+var ErrRestored = errors.New("cache: the revision of the cluster has decreased, as after a snapshot restore")
 
 type tree = btree.Map[string, *client.KeyValue]
 
@@ -72,7 +76,7 @@ type Cache struct {
 	prefix string
 	keys   *tree // belongs to routineFollow
 	view   atomic.Pointer[View]
-	cancel context.CancelFunc
+	cancel context.CancelCauseFunc
 	done   chan struct{}
 	err    error // set before done is closed
 
@@ -87,10 +91,10 @@ func New(ctx context.Context, c *client.Client, prefix string) (*Cache, error) {
 	if err := k.fill(ctx); err != nil {
 		return nil, fmt.Errorf("cache: read the keys with prefix %q: %w", prefix, err)
 	}
-	following, cancel := context.WithCancel(context.Background())
+	following, cancel := context.WithCancelCause(context.Background())
 	k.cancel = cancel
 	if !c.Tasks().Go(func() { k.routineFollow(following) }) {
-		cancel()
+		cancel(nil)
 		return nil, client.ErrClosed
 	}
 	return k, nil
@@ -140,22 +144,28 @@ func (k *Cache) next() <-chan struct{} {
 }
 
 // Latest returns a view that has all writes that were finished before the call. It makes a linearizable
-// read, and may wait for the watch.
+// read, and may wait for the watch. See also ErrRestored.
 func (k *Cache) Latest(ctx context.Context) (*View, error) {
 	key := k.prefix
 	if key == "" {
 		key = "\x00"
 	}
+	known := k.View().revision
 	// Read a range, because a Leasing client may answer a single-key read with an old revision.
 	res, err := k.client.Get(ctx, key, client.WithRange(key+"\x00"), client.WithKeysOnly())
 	if err != nil {
 		return nil, err
 	}
+	if res.Header.Revision < known || errors.Is(k.Err(), ErrRestored) {
+		k.cancel(ErrRestored)
+		<-k.done
+		return nil, ErrRestored
+	}
 	return k.Wait(ctx, res.Header.Revision)
 }
 
 // Done returns a channel that is closed when the cache is no longer updated: after Close, after the client was
-// closed, or if its user has lost the permission to read the prefix. View still returns the last state.
+// closed, after ErrRestored, or if its user has lost the permission to read the prefix. View still returns the last state.
 func (k *Cache) Done() <-chan struct{} { return k.done }
 
 // Err returns why the cache is no longer updated, and nil while it is.
@@ -170,7 +180,7 @@ func (k *Cache) Err() error {
 
 // Close ends the updates, and waits for the goroutine of the cache.
 func (k *Cache) Close() {
-	k.cancel()
+	k.cancel(ErrClosed)
 	<-k.done
 }
 
@@ -219,7 +229,7 @@ func (k *Cache) routineFollow(ctx context.Context) {
 		}
 		switch {
 		case ctx.Err() != nil:
-			k.err = ErrClosed
+			k.err = context.Cause(ctx)
 			return
 		case err != nil:
 			k.err = err
@@ -230,7 +240,8 @@ func (k *Cache) routineFollow(ctx context.Context) {
 
 // follow applies changes until the watch ends.
 func (k *Cache) follow(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
+	// The metadata selects a separate stream, because a watch of a future revision stops the progress responses of its stream.
+	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, "watch-stream", "cache"))
 	defer cancel()
 	for res := range mirror.NewSyncer(k.client, k.prefix, k.View().revision).SyncUpdates(ctx) {
 		if err := res.Err(); err != nil {
