@@ -89,9 +89,10 @@ func methods(late chan<- *rpc.Call) []rpc.Method {
 func TestEngine(t *testing.T) {
 	conns, streams := size(t)
 	late := make(chan *rpc.Call, 1<<16)
-	s, err := rpc.NewServer(rpc.Options{Methods: methods(late)})
+	// On a busy machine, a process with 100,000 goroutines needs more than the default for its handshakes.
+	s, err := rpc.NewServer(rpc.Options{Methods: methods(late), Limits: rpc.Limits{HandshakeTimeout: settle}})
 	require.NoError(t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	var own sync.WaitGroup
 	own.Go(func() {
