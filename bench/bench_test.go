@@ -19,6 +19,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
+	"etcd.alt/test/member"
 )
 
 func TestStat_CountsUserAndSystemTime(t *testing.T) {
@@ -258,7 +259,7 @@ func TestWatchMany_LostEventsFail(t *testing.T) {
 		{told: 21, puts: 20, why: "told 21 events of 20 puts"},
 		{told: -1, puts: 20, why: "the member ends"},
 	} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", member.FreeAddress(t))
 		require.NoError(t, err)
 		var first atomic.Bool
 		fake := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/member"
 )
 
 // kind is a kind of server: its name in the tables, and the function that returns its command
@@ -98,12 +99,9 @@ func newServer(dir string, k kind) (*server, error) {
 	}
 	s := &server{kind: k, dir: own}
 	for _, addr := range []*string{&s.addr, &s.peer} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
+		if *addr, err = member.Address(); err != nil {
 			return nil, err
 		}
-		defer l.Close() // open until both ports are known, so that they differ
-		*addr = l.Addr().String()
 	}
 	if k.tls {
 		s.addr = secureScheme + s.addr

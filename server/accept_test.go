@@ -17,13 +17,15 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
+
+	"etcd.alt/test/member"
 )
 
 // If a member has no file descriptor left for a connection, it continues, and accepts the
 // connection when there is one.
 func TestAccept_GoesOnAfterEMFILE(t *testing.T) {
 	c := testConfig(t)
-	c.ListenMetricsURLs = mustURLs("http://127.0.0.1:0")
+	c.ListenMetricsURLs = mustURLs("http://" + member.FreeAddress(t))
 	core, lines := observer.New(zapcore.WarnLevel)
 	m, err := Start(t.Context(), c, zap.New(core))
 	require.NoError(t, err)

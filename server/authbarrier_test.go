@@ -80,7 +80,7 @@ func TestLaggingMember_KeepsLeasesFromADeletedUser(t *testing.T) {
 		c.BcryptCost = 4
 		c.ClientCertFile, c.ClientKeyFile = ca.Issue("member")
 		c.ClientTrustedCAFile, c.ClientCertAuth = ca.File(), true
-		c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+		c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 	}
 	c, env := &cut{}, defaultEnvironment()
 	env.sending = c.around

@@ -204,7 +204,7 @@ func TestToken_EmptyIsInvalid(t *testing.T) {
 	c := authConfig(t)
 	c.ClientCertFile, c.ClientKeyFile = ca.Issue("member")
 	c.ClientTrustedCAFile, c.ClientCertAuth = ca.File(), true
-	c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 	secure := start(t, c)
 	defer secure.Close()
 	conn, err := grpc.NewClient("passthrough:///"+secure.ClientAddresses()[0].String(), grpc.WithTransportCredentials(credentials.NewTLS(ca.Client(ca.Issue("root")))))

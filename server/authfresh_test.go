@@ -24,7 +24,7 @@ func TestLaggingMember_AdmitsFreshUsersAndAdministrators(t *testing.T) {
 		one.BcryptCost = 4
 		one.ClientCertFile, one.ClientKeyFile = ca.Issue("member")
 		one.ClientTrustedCAFile, one.ClientCertAuth = ca.File(), true
-		one.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+		one.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 	}
 	env := defaultEnvironment()
 	env.sending = c.around

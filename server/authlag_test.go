@@ -186,7 +186,7 @@ func TestMemberPromote_IsForwardedForTheCertificateUser(t *testing.T) {
 		c.BcryptCost, c.StrictReconfigCheck = 4, false
 		c.ClientCertFile, c.ClientKeyFile = ca.Issue("member")
 		c.ClientTrustedCAFile, c.ClientCertAuth = ca.File(), true
-		c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+		c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 	}
 	members := startAll(t, configs)
 	leader := leaderOf(t, members)

@@ -35,7 +35,7 @@ func TestPeerAutoTLS_WithACAStillVerifies(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, c.Validate())
 	require.False(t, c.makesPeerPair(), "a generated certificate would disable all checks of the other members")
-	c.ListenPeerURLs = mustURLs("https://127.0.0.1:0")
+	c.ListenPeerURLs = mustURLs("https://" + member.FreeAddress(t))
 	require.ErrorContains(t, c.Validate(), "(--peer-cert-file, --peer-key-file) must be provided")
 }
 
@@ -78,7 +78,7 @@ func TestAuditLog_NamesTheUserOfAnOlderStream(t *testing.T) {
 	c.AuditLog = filepath.Join(t.TempDir(), "audit.json")
 	c.ClientCertFile, c.ClientKeyFile = ca.Issue("member")
 	c.ClientTrustedCAFile, c.ClientCertAuth = ca.File(), true
-	c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 	m := start(t, c)
 	conn, err := grpc.NewClient("passthrough:///"+m.ClientAddresses()[0].String(), grpc.WithTransportCredentials(credentials.NewTLS(ca.Client(ca.Issue("root")))))
 	require.NoError(t, err)

@@ -29,7 +29,7 @@ func TestClientCertificate_NamesTheUser(t *testing.T) {
 	c.ClientCertFile, c.ClientKeyFile = ca.Issue("member")
 	c.ClientTrustedCAFile, c.ClientCertAuth = ca.File(), true
 	c.ClientCRLFile = ca.Revoke()
-	c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 	m := start(t, c)
 	defer m.Close()
 	dialAs := func(config *tls.Config) somebody {

@@ -402,7 +402,7 @@ func TestReadyz_LearnerIsNotReady(t *testing.T) {
 	configs := clusterOf(t, 1)
 	first := startAll(t, configs)[0]
 	c := joins(t, "second", configs)
-	c.ListenMetricsURLs = mustURLs("http://127.0.0.1:0")
+	c.ListenMetricsURLs = mustURLs("http://" + member.FreeAddress(t))
 	conn := dial(t, first)
 	added, err := call[etcdserverpb.MemberAddResponse](t, conn, "Cluster/MemberAdd", &etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(c.ListenPeerURLs), IsLearner: true})
 	require.NoError(t, err)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/member"
 )
 
 // fetch returns the status and the body of a page.
@@ -53,7 +55,7 @@ func TestConsole_CanBeOff(t *testing.T) {
 				code, _ := fetch(t, http.DefaultClient, "http://"+m.ClientAddresses()[0].String()+path)
 				require.Equal(t, 404, code, path)
 			}
-			c.ListenConsoleURLs = mustURLs("http://127.0.0.1:0")
+			c.ListenConsoleURLs = mustURLs("http://" + member.FreeAddress(t))
 			require.ErrorContains(t, c.Validate(), "--enable-console and --enable-grpc-gateway are required, too")
 		})
 	}
@@ -63,8 +65,8 @@ func TestConsole_CanBeOff(t *testing.T) {
 func TestListenConsoleURLs_TakeTheConsoleOffTheOthers(t *testing.T) {
 	c := testConfig(t)
 	c.ClientAutoTLS = true
-	c.ListenClientURLs = mustURLs("http://127.0.0.1:0,https://127.0.0.1:0")
-	c.ListenConsoleURLs = mustURLs("http://127.0.0.1:0,https://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("http://" + member.FreeAddress(t) + ",https://" + member.FreeAddress(t))
+	c.ListenConsoleURLs = mustURLs("http://" + member.FreeAddress(t) + ",https://" + member.FreeAddress(t))
 	m := start(t, c)
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true}}
 	defer client.CloseIdleConnections()

@@ -233,7 +233,7 @@ func TestCorruptionCheck_SkipsASilentPeerURL(t *testing.T) {
 	t.Parallel()
 	members := startAll(t, clusterOf(t, 2))
 	m := members[0]
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	silent, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	defer silent.Close()
 	other, _ := m.state.View().Members.Get(members[1].state.Data.Identity.MemberID)

@@ -3,12 +3,13 @@ package server
 import (
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/member"
 )
 
 func TestDefaultHost_IsAdvertisedForAWildcardListener(t *testing.T) {
@@ -46,7 +47,7 @@ func TestDefaultHost_YieldsToTheMembership(t *testing.T) {
 
 	c, _, err := Parse([]string{"--name", c.Name, "--data-dir", c.DataDir, "--listen-peer-urls=http://0.0.0.0:2380"}, nil, io.Discard)
 	require.NoError(t, err)
-	c.ListenClientURLs, c.SetMemberLocalAddr = mustURLs("http://127.0.0.1:0"), true
+	c.ListenClientURLs, c.SetMemberLocalAddr = mustURLs("http://"+member.FreeAddress(t)), true
 	c.advertiseDefaultHost(func() (netip.Addr, bool) { return netip.MustParseAddr("127.0.0.9"), true })
 	c.ListenPeerURLs = published // the test listens on the loopback only
 	m := start(t, c)
@@ -54,7 +55,7 @@ func TestDefaultHost_YieldsToTheMembership(t *testing.T) {
 	t.Run("URLs", func(t *testing.T) { require.Equal(t, urlStrings(published), m.ownPeerURLs()) })
 	t.Run("local address", func(t *testing.T) {
 		from := make(chan string, 1)
-		other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		other := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			from <- r.RemoteAddr
 			io.WriteString(w, `{"etcdserver":"3.6.0"}`)
 		}))

@@ -126,7 +126,7 @@ func TestWaitingMember_LogsTheEndOfItsRaftLog(t *testing.T) {
 // A member answers probes before its data is open. Here it waits for another member that
 // accepts its connection and never answers.
 func TestProbes_BeforeTheDataIsOpen(t *testing.T) {
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	silent, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	defer silent.Close()
 	c := clusterOf(t, 1)[0]

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"etcd.alt/internal/member"
+	testmember "etcd.alt/test/member"
 )
 
 // A member that lags answers first, and does not know the new member yet. The next answer has it.
@@ -24,7 +25,7 @@ func TestJoin_BesideAMemberThatLags(t *testing.T) {
 	answers := sync.OnceFunc(func() { close(answered) }) // it may be asked again
 	var lags, leads *httptest.Server
 	serve := func(members func() string) *httptest.Server {
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := testmember.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("X-Etcd-Cluster-ID", "c")
 			switch r.URL.Path {
 			case "/version":
@@ -57,7 +58,7 @@ func TestJoin_BesideAMemberThatLags(t *testing.T) {
 
 // A member has lost its data, and its first request times out. It must not start under its old ID.
 func TestCheckNew_AsksAgainAfterATimeout(t *testing.T) {
-	other := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	other := testmember.NewHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `[{"id":2,"name":"b","peerURLs":["https://127.0.0.1:1"],"clientURLs":["http://127.0.0.1:3"]}]`)
 	}))
 	var asked atomic.Bool

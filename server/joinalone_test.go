@@ -19,7 +19,7 @@ func TestJoin_BesideAMemberWithoutLeader(t *testing.T) {
 	t.Parallel()
 	const own = "http://127.0.0.1:1"
 	var other *httptest.Server
-	other = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	other = testmember.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Etcd-Cluster-ID", "c")
 		switch r.URL.Path {
 		case "/version":

@@ -39,7 +39,7 @@ func TestConnections_LeaveDescriptorsForTheMember(t *testing.T) {
 	shares, err := descriptors.Current()
 	require.NoError(t, err)
 	c := testConfig(t)
-	c.ListenMetricsURLs = mustURLs("http://127.0.0.1:0")
+	c.ListenMetricsURLs = mustURLs("http://" + member.FreeAddress(t))
 	m := start(t, c)
 	conn := dial(t, m)
 	require.NoError(t, put(t, conn, "a", 1))
@@ -83,7 +83,7 @@ func TestStart_NeedsDescriptors(t *testing.T) {
 
 func TestListenClientHTTPURLs_TakeHTTPOffTheOthers(t *testing.T) {
 	c := testConfig(t)
-	c.ListenClientHTTPURLs = mustURLs("http://127.0.0.1:0")
+	c.ListenClientHTTPURLs = mustURLs("http://" + member.FreeAddress(t))
 	m := start(t, c)
 	require.NoError(t, put(t, dial(t, m), "a", 1))
 	address := func(i int) string { return "http://" + m.ClientAddresses()[i].String() }
@@ -121,7 +121,7 @@ func TestSocketReusePort_LetsOthersListen(t *testing.T) {
 	t.Parallel()
 	for _, reuse := range []bool{true, false} {
 		c := testConfig(t)
-		c.ListenMetricsURLs = mustURLs("http://127.0.0.1:0")
+		c.ListenMetricsURLs = mustURLs("http://" + member.FreeAddress(t))
 		c.SocketReusePort = reuse
 		m := start(t, c)
 		for _, l := range []net.Listener{m.listeners.clients[0], m.listeners.peers[0], m.listeners.metrics[0]} {
@@ -140,7 +140,7 @@ func TestRefusedConnections_AreLogged(t *testing.T) {
 	c := testConfig(t)
 	c.ClientCertFile, c.ClientKeyFile = member.Certificate(t)
 	c.PeerCertFile, c.PeerKeyFile = c.ClientCertFile, c.ClientKeyFile
-	c.ListenClientURLs, c.ListenPeerURLs, c.ListenMetricsURLs = mustURLs("https://127.0.0.1:0"), mustURLs("https://127.0.0.1:0"), mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs, c.ListenPeerURLs, c.ListenMetricsURLs = mustURLs("https://"+member.FreeAddress(t)), mustURLs("https://"+member.FreeAddress(t)), mustURLs("https://"+member.FreeAddress(t))
 	core, lines := observer.New(zapcore.WarnLevel)
 	m, err := Start(t.Context(), c, zap.New(core))
 	require.NoError(t, err)

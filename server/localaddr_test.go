@@ -4,12 +4,13 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+
+	"etcd.alt/test/member"
 )
 
 // The connections of a member to the others come from its own advertised address.
@@ -19,7 +20,7 @@ func TestSetMemberLocalAddr_DecidesWhereConnectionsComeFrom(t *testing.T) {
 	}
 	for gates, want := range map[string]string{"SetMemberLocalAddr=true": "127.0.0.2", "SetMemberLocalAddr=false": "127.0.0.1"} {
 		callers := make(chan string, 10)
-		other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		other := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			host, _, _ := net.SplitHostPort(r.RemoteAddr)
 			select {
 			case callers <- host:

@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+
+	"etcd.alt/test/member"
 )
 
 // linesIn returns the JSON lines of a log file.
@@ -33,7 +35,7 @@ func linesIn(t *testing.T, path string) (lines []map[string]any) {
 func TestLog_BeginsWithTheSettingsAndEndsWithFatal(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "log")
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	taken, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	defer taken.Close()
 	url := "http://" + taken.Addr().String()

@@ -21,14 +21,15 @@ import (
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/member"
 )
 
 func testConfig(t *testing.T) *Config {
 	t.Helper()
 	c := Default()
 	c.DataDir = filepath.Join(t.TempDir(), "data")
-	c.ListenClientURLs = mustURLs("http://127.0.0.1:0")
-	c.ListenPeerURLs = mustURLs("http://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("http://" + member.FreeAddress(t))
+	c.ListenPeerURLs = mustURLs("http://" + member.FreeAddress(t))
 	return c
 }
 
@@ -117,7 +118,7 @@ func TestStatusAndMembers(t *testing.T) {
 func TestHTTP(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t)
-	c.ListenMetricsURLs = mustURLs("http://127.0.0.1:0")
+	c.ListenMetricsURLs = mustURLs("http://" + member.FreeAddress(t))
 	m := start(t, c)
 	defer m.Close()
 	client, metrics := "http://"+m.ClientAddresses()[0].String(), "http://"+m.listeners.metrics[0].Addr().String()
@@ -170,7 +171,7 @@ func TestStart_Refusals(t *testing.T) {
 		fails(t, c, "is in use by another process")
 	})
 	t.Run("port in use", func(t *testing.T) {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", member.FreeAddress(t))
 		require.NoError(t, err)
 		defer l.Close()
 		c := testConfig(t)

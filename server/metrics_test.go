@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/member"
 )
 
 // scrape reads the families at a URL.
@@ -82,7 +83,7 @@ func TestMetrics_AreDocumented(t *testing.T) {
 	t.Parallel()
 	configs := clusterOf(t, 2)
 	for _, c := range configs {
-		c.ListenMetricsURLs = mustURLs("http://127.0.0.1:0")
+		c.ListenMetricsURLs = mustURLs("http://" + member.FreeAddress(t))
 		c.Metrics = "extensive"
 	}
 	members := startAll(t, configs)

@@ -38,7 +38,7 @@ func TestMain_TwoSignalsEndAMemberThatStarts(t *testing.T) {
 	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
 	cmd := exec.Command(os.Args[0], "-test.run=^TestProcess$")
 	cmd.Env = append(os.Environ(), processArgs+"=--data-dir="+t.TempDir()+" --cert-file="+pipe+" --key-file="+pipe+
-		" --listen-client-urls=https://127.0.0.1:0 --advertise-client-urls=https://127.0.0.1:1")
+		" --listen-client-urls=https://"+member.FreeAddress(t)+" --advertise-client-urls=https://127.0.0.1:1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	log, err := cmd.StderrPipe()
 	require.NoError(t, err)
@@ -65,7 +65,7 @@ func TestMain_TwoSignalsEndAMemberThatStarts(t *testing.T) {
 func logOf(t *testing.T, args string, see func(line string, p *os.Process)) (last string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestProcess$")
-	cmd.Env = append(os.Environ(), processArgs+"=--data-dir="+t.TempDir()+" --listen-client-urls=http://127.0.0.1:0 --advertise-client-urls=http://127.0.0.1:1 "+args)
+	cmd.Env = append(os.Environ(), processArgs+"=--data-dir="+t.TempDir()+" --listen-client-urls=http://"+member.FreeAddress(t)+" --advertise-client-urls=http://127.0.0.1:1 "+args)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	log, err := cmd.StderrPipe()
 	require.NoError(t, err)
@@ -94,7 +94,7 @@ func TestMain_SignalDuringTheStart(t *testing.T) {
 func TestMain_SignalToTheProcessAndToItsGroup(t *testing.T) {
 	t.Parallel()
 	address := member.FreeAddress(t)
-	last := logOf(t, "--listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=http://"+address, func(line string, p *os.Process) {
+	last := logOf(t, "--listen-peer-urls=http://"+member.FreeAddress(t)+" --listen-client-urls=http://"+address, func(line string, p *os.Process) {
 		if !strings.Contains(line, "ready to serve client requests") {
 			return
 		}

@@ -70,7 +70,7 @@ func TestMemberPromote_CertificateAtAFollower(t *testing.T) {
 				c.BcryptCost, c.StrictReconfigCheck = 4, false
 				c.ClientCertFile, c.ClientKeyFile = ca.Issue("member")
 				c.ClientTrustedCAFile, c.ClientCertAuth = ca.File(), true
-				c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+				c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 			}
 			configs := steadyClusterOf(t, 2)
 			for _, c := range configs {

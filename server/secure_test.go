@@ -61,7 +61,7 @@ func TestTLSFiles_AreReloaded(t *testing.T) {
 	c.ClientTrustedCAFile, c.ClientCRLFile = trusted, ca.Revoke()
 	c.PeerCertFile, c.PeerKeyFile = c.ClientCertFile, c.ClientKeyFile
 	c.PeerTrustedCAFile, c.PeerCRLFile = trusted, c.ClientCRLFile
-	c.ListenClientURLs, c.ListenMetricsURLs, c.ListenPeerURLs = mustURLs("https://127.0.0.1:0"), mustURLs("https://127.0.0.1:0"), mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs, c.ListenMetricsURLs, c.ListenPeerURLs = mustURLs("https://"+member.FreeAddress(t)), mustURLs("https://"+member.FreeAddress(t)), mustURLs("https://"+member.FreeAddress(t))
 	m := start(t, c)
 	defer m.Close()
 	aliceCert, aliceKey := ca.Issue("alice")
@@ -109,7 +109,7 @@ func TestClientCertificate_HostNameIsChecked(t *testing.T) {
 	c.ClientCertFile, c.ClientKeyFile = ca.Issue("member")
 	c.ClientTrustedCAFile = ca.File()
 	c.ClientAllow.Hosts = []string{"somewhere.example"}
-	c.ListenClientURLs, c.ListenMetricsURLs = mustURLs("https://127.0.0.1:0"), mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs, c.ListenMetricsURLs = mustURLs("https://"+member.FreeAddress(t)), mustURLs("https://"+member.FreeAddress(t))
 	m := start(t, c)
 	defer m.Close()
 	for _, addr := range []net.Addr{m.ClientAddresses()[0], m.listeners.metrics[0].Addr()} {
@@ -275,7 +275,7 @@ func TestAutoTLS(t *testing.T) {
 	secured(t, configs, nil)
 	for _, c := range configs {
 		c.PeerAutoTLS, c.ClientAutoTLS = true, true
-		c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+		c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 	}
 	members := startAll(t, configs)
 	made := filepath.Join(configs[0].DataDir, "fixtures", "client", "cert.pem")
@@ -303,8 +303,8 @@ func TestSilentConnections_AreClosed(t *testing.T) {
 	c := testConfig(t)
 	c.ClientCertFile, c.ClientKeyFile = member.Certificate(t)
 	c.PeerCertFile, c.PeerKeyFile = c.ClientCertFile, c.ClientKeyFile
-	c.ListenClientURLs = mustURLs("https://127.0.0.1:0,unixs://" + t.TempDir() + "/s")
-	c.ListenMetricsURLs, c.ListenPeerURLs = mustURLs("https://127.0.0.1:0"), mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t) + ",unixs://" + t.TempDir() + "/s")
+	c.ListenMetricsURLs, c.ListenPeerURLs = mustURLs("https://"+member.FreeAddress(t)), mustURLs("https://"+member.FreeAddress(t))
 	m := start(t, c)
 	defer m.Close()
 	var waiting sync.WaitGroup
@@ -375,8 +375,8 @@ func TestSocketFile_IsReplacedAndDeleted(t *testing.T) {
 func TestHTTP_CORSAndHostWhitelist(t *testing.T) {
 	c := testConfig(t)
 	c.ClientCertFile, c.ClientKeyFile = member.Certificate(t)
-	c.ListenClientURLs = mustURLs("http://127.0.0.1:0,https://127.0.0.1:0")
-	c.ListenMetricsURLs = mustURLs("http://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("http://" + member.FreeAddress(t) + ",https://" + member.FreeAddress(t))
+	c.ListenMetricsURLs = mustURLs("http://" + member.FreeAddress(t))
 	c.CORS, c.HostWhitelist = []string{"https://page.example"}, []string{"etcd.example"}
 	m := start(t, c)
 	defer m.Close()

@@ -14,6 +14,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/lockpb"
+	"etcd.alt/test/member"
 )
 
 // At most one line is logged in a second. It has the number of suppressed lines.
@@ -109,7 +110,7 @@ func TestProfiles(t *testing.T) {
 		require.NoError(t, err)
 		c := testConfig(t)
 		c.EnablePprof, c.LogLevel = parsed.EnablePprof, parsed.LogLevel
-		c.ListenMetricsURLs = mustURLs("http://127.0.0.1:0")
+		c.ListenMetricsURLs = mustURLs("http://" + member.FreeAddress(t))
 		m, err := Start(t.Context(), c, zap.NewNop())
 		require.NoError(t, err)
 		want := http.StatusNotFound

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -26,7 +25,7 @@ import (
 func TestClose_WhileAnotherMemberHangs(t *testing.T) {
 	t.Parallel()
 	asked := make(chan struct{}, 1)
-	hangs := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	hangs := member.StartHTTPServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/version" {
 			select {
 			case asked <- struct{}{}:

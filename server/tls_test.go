@@ -59,8 +59,8 @@ func TestListeners_PlainAndSecure(t *testing.T) {
 	c := testConfig(t)
 	c.ClientCertFile, c.ClientKeyFile = member.Certificate(t)
 	dir := t.TempDir()
-	c.ListenClientURLs = mustURLs("http://127.0.0.1:0,https://127.0.0.1:0,unix://" + dir + "/plain,unixs://" + dir + "/secure")
-	c.ListenMetricsURLs = mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("http://" + member.FreeAddress(t) + ",https://" + member.FreeAddress(t) + ",unix://" + dir + "/plain,unixs://" + dir + "/secure")
+	c.ListenMetricsURLs = mustURLs("https://" + member.FreeAddress(t))
 	m := start(t, c)
 	defer m.Close()
 	for i, u := range c.ListenClientURLs {
@@ -99,7 +99,7 @@ func TestListeners_PlainAndSecureOnOnePort(t *testing.T) {
 
 func TestClientCertificate_IsRequired(t *testing.T) {
 	address := freeAddresses(t, 1)[0]
-	t.Run("https", func(t *testing.T) { requiresAClientCertificate(t, "https://127.0.0.1:0") })
+	t.Run("https", func(t *testing.T) { requiresAClientCertificate(t, "https://"+member.FreeAddress(t)) })
 	t.Run("beside http", func(t *testing.T) { requiresAClientCertificate(t, "http://"+address+",https://"+address) })
 }
 
@@ -130,7 +130,7 @@ func requiresAClientCertificate(t *testing.T, urls string) {
 
 func TestTLSFiles_Unusable(t *testing.T) {
 	c := testConfig(t)
-	c.ListenClientURLs = mustURLs("https://127.0.0.1:0")
+	c.ListenClientURLs = mustURLs("https://" + member.FreeAddress(t))
 	c.ClientCertFile, c.ClientKeyFile = member.Certificate(t)
 	c.ClientKeyFile = "/nowhere/key"
 	_, err := Start(t.Context(), c, zap.NewNop())

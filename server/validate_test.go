@@ -33,10 +33,10 @@ func TestSettingsWithoutEffectTogether_AreWarnedOf(t *testing.T) {
 			c, _, err := Parse(tc.args, nil, nil)
 			require.NoError(t, err)
 			c.DataDir = t.TempDir()
-			c.ListenClientURLs, c.ListenPeerURLs = mustURLs("http://127.0.0.1:0"), mustURLs("http://127.0.0.1:0")
+			c.ListenClientURLs, c.ListenPeerURLs = mustURLs("http://"+member.FreeAddress(t)), mustURLs("http://"+member.FreeAddress(t))
 			if secure {
 				c.ClientCertFile, c.ClientKeyFile, c.PeerCertFile, c.PeerKeyFile = cert, key, cert, key
-				c.ListenClientURLs, c.ListenPeerURLs = mustURLs("https://127.0.0.1:0"), mustURLs("https://127.0.0.1:0")
+				c.ListenClientURLs, c.ListenPeerURLs = mustURLs("https://"+member.FreeAddress(t)), mustURLs("https://"+member.FreeAddress(t))
 			}
 			core, logged := observer.New(zapcore.WarnLevel)
 			m, err := Start(t.Context(), c, zap.New(core))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/member"
 )
 
 // A member that has lost its disk is started again by the same command, with
@@ -79,7 +79,7 @@ func TestLostDisk_StopDuringTheQuestion(t *testing.T) {
 	c := testConfig(t)
 	asked := make(chan struct{})
 	var id uint64
-	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	other := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-asked:
 			fmt.Fprintf(w, `[{"id":%d,"name":"default","peerURLs":["http://localhost:2380"],"clientURLs":["http://localhost:2379"]}]`, id)

@@ -21,6 +21,7 @@ import (
 	"etcd.alt/client"
 	"etcd.alt/client/concurrency"
 	"etcd.alt/server"
+	"etcd.alt/test/member"
 )
 
 // open starts a member and returns its address.
@@ -28,8 +29,8 @@ func open(t *testing.T) string {
 	t.Helper()
 	c := server.Default()
 	c.DataDir = filepath.Join(t.TempDir(), "data")
-	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
-	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
+	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
+	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
 	c.UnsafeNoFsync = true
 	m, err := server.Start(t.Context(), c, zap.NewNop())
 	require.NoError(t, err)

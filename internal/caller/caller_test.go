@@ -92,7 +92,7 @@ func serve(t *testing.T, config *tls.Config) (address string, stop func()) {
 		{Path: "/test.S/Never", Inline: func(c *rpc.Call) { c.Keep() }},
 	}})
 	require.NoError(t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	if config != nil {
 		l = tls.NewListener(l, config)
@@ -145,7 +145,7 @@ func theirs(t *testing.T) (address string, stop func()) {
 		}
 		return stream.SendMsg(&request)
 	}))
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()

@@ -20,6 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"etcd.alt/test/member"
 )
 
 // authority signs certificates for one test.
@@ -90,7 +92,7 @@ func shake(t *testing.T, server, client *tls.Config) (tls.ConnectionState, error
 // shakeAs is like shake, with the client's configuration unchanged.
 func shakeAs(t *testing.T, server, client *tls.Config) (tls.ConnectionState, error) {
 	t.Helper()
-	l, err := tls.Listen("tcp", "127.0.0.1:0", server)
+	l, err := tls.Listen("tcp", member.FreeAddress(t), server)
 	require.NoError(t, err)
 	defer l.Close()
 	served := make(chan struct{})

@@ -15,6 +15,7 @@ import (
 	"etcd.alt/client"
 	"etcd.alt/internal/discovery"
 	"etcd.alt/server"
+	"etcd.alt/test/member"
 )
 
 // late has the first watch begin at a revision that was compacted, as one does after a long loss of the connection.
@@ -40,7 +41,7 @@ func TestJoin_OutlivesACompaction(t *testing.T) {
 	defer cancel()
 	c := server.Default()
 	c.DataDir = filepath.Join(t.TempDir(), "data")
-	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
+	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
 	c.ListenPeerURLs = c.ListenClientURLs
 	c.UnsafeNoFsync = true
 	m, err := server.Start(ctx, c, zap.NewNop())

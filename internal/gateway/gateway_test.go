@@ -54,7 +54,7 @@ func start(t *testing.T, o Options) string {
 	g, err := New(o)
 	require.NoError(t, err)
 	g.dialTimeout = time.Minute // a busy machine may connect late; closed ports refuse at once
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	served := make(chan error, 1)
 	go func() { served <- g.Serve(l) }()
@@ -80,7 +80,7 @@ func ask(t *testing.T, address string) string {
 }
 
 func TestGateway_LeavesOutDeadEndpointsAndTriesThemAgain(t *testing.T) {
-	a, b := greeter(t, "a", member.FreeAddress(t)), greeter(t, "b", "127.0.0.1:0")
+	a, b := greeter(t, "a", member.FreeAddress(t)), greeter(t, "b", member.FreeAddress(t))
 	gateway := start(t, Options{Endpoints: []string{a.Addr().String(), b.Addr().String()}, RetryDelay: 20 * time.Millisecond})
 	fromA, fromB := "a: hello\na: bye\n", "b: hello\nb: bye\n"
 	require.ElementsMatch(t, []string{fromA, fromB}, []string{ask(t, gateway), ask(t, gateway)}, "endpoints take turns")
@@ -117,7 +117,7 @@ func TestGateway_VerifiesAnEndpointAtOnceIfNoOtherIsLeft(t *testing.T) {
 }
 
 func TestGateway_BoundsItsConnections(t *testing.T) {
-	gateway := start(t, Options{Endpoints: []string{greeter(t, "a", "127.0.0.1:0").Addr().String()}, RetryDelay: time.Hour, Connections: 1})
+	gateway := start(t, Options{Endpoints: []string{greeter(t, "a", member.FreeAddress(t)).Addr().String()}, RetryDelay: time.Hour, Connections: 1})
 	first, err := net.Dial("tcp", gateway)
 	require.NoError(t, err)
 	fmt.Fprintln(first, "hello")
@@ -163,11 +163,11 @@ func TestSettings_Addresses(t *testing.T) {
 }
 
 func TestCommand_ServesUntilItsContextEnds(t *testing.T) {
-	member := greeter(t, "a", "127.0.0.1:0")
+	endpoint := greeter(t, "a", member.FreeAddress(t))
 	ctx, stop := context.WithCancel(t.Context())
 	ready := make(chan net.Addr, 1)
 	cmd := Command(zaptest.NewLogger(t), func(at net.Addr) { ready <- at })
-	cmd.SetArgs([]string{"start", "--listen-addr", "127.0.0.1:0", "--endpoints", "http://" + member.Addr().String()})
+	cmd.SetArgs([]string{"start", "--listen-addr", member.FreeAddress(t), "--endpoints", "http://" + endpoint.Addr().String()})
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.ExecuteContext(ctx) }()
 	require.Equal(t, "a: hello\na: bye\n", ask(t, (<-ready).String()))

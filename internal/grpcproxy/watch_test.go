@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -334,7 +333,7 @@ func TestRelay_AMemberThatIsCutOff(t *testing.T) {
 }
 
 func TestMetrics_FailIfTheMemberStopsInTheMiddle(t *testing.T) {
-	dying := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	dying := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "1000")
 		fmt.Fprintln(w, "etcd_server_has_leader 1")
 	}))
@@ -350,7 +349,7 @@ func TestMetrics_FailIfTheMemberStopsInTheMiddle(t *testing.T) {
 
 func TestMetrics_ComeFromAMemberThatAnswers(t *testing.T) {
 	r := newRig(t)
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	silent, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	defer silent.Close()
 	_, address := startProxy(t, silent.Addr().String(), func(c *Config) { c.Endpoints = append(c.Endpoints, r.member) })

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/http/httptest"
 	"sync"
 	"syscall"
 	"testing"
@@ -15,6 +14,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
+
+	"etcd.alt/test/member"
 )
 
 // broken is a listener with a list of errors for its calls of Accept. If it is marked so, the
@@ -38,7 +39,7 @@ func (b *broken) Accept() (net.Conn, error) {
 
 func local(t *testing.T) net.Listener {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	t.Cleanup(func() { l.Close() })
 	return l
@@ -116,7 +117,8 @@ func TestLimit_ClosesWhatIsAboveIt(t *testing.T) {
 }
 
 func TestSecure_ASilentClientHoldsUpNoOther(t *testing.T) {
-	other := httptest.NewTLSServer(nil)
+	other := member.NewHTTPServer(t, nil)
+	other.StartTLS()
 	other.Close()
 	pair := other.TLS.Certificates[0]
 	refused := make(chan string, 100) // the addresses of clients

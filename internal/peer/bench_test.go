@@ -16,8 +16,8 @@ func BenchmarkSend(b *testing.B) {
 	for _, entries := range []int{1, 16} {
 		b.Run(fmt.Sprintf("entries=%d", entries), func(b *testing.B) {
 			way := make(chan struct{}, 512)
-			from := start(b, 1, listen(b, "127.0.0.1:0"))
-			to := start(b, 2, listen(b, "127.0.0.1:0"), func(_ *node, c *Config) {
+			from := start(b, 1, listen(b))
+			to := start(b, 2, listen(b), func(_ *node, c *Config) {
 				c.Deliver = func(*raftpb.Message) error {
 					<-way
 					return nil

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"runtime"
 	"strings"
 	"sync"
@@ -60,7 +59,9 @@ type node struct {
 }
 
 // listen returns a listener at a free port, or at the address.
-func listen(t testing.TB, address string) net.Listener {
+func listen(t testing.TB) net.Listener { return listenAt(t, member.FreeAddress(t)) }
+
+func listenAt(t testing.TB, address string) net.Listener {
 	ln, err := net.Listen("tcp", address)
 	require.NoError(t, err)
 	return ln
@@ -126,7 +127,7 @@ func (n *node) stop() {
 func trio(t testing.TB) []*node {
 	nodes := make([]*node, 3)
 	for i := range nodes {
-		nodes[i] = start(t, uint64(i+1), listen(t, "127.0.0.1:0"))
+		nodes[i] = start(t, uint64(i+1), listen(t))
 	}
 	introduce(t, nodes...)
 	return nodes
@@ -232,7 +233,7 @@ func TestThreeMembersExchangeThousandsOfMessages(t *testing.T) {
 
 func TestTransport_ReconnectsToARestartedMember(t *testing.T) {
 	address := member.FreeAddress(t) // no other process gets it while the member is away
-	nodes := []*node{start(t, 1, listen(t, "127.0.0.1:0")), start(t, 2, listen(t, "127.0.0.1:0")), start(t, 3, listen(t, address))}
+	nodes := []*node{start(t, 1, listen(t)), start(t, 2, listen(t)), start(t, 3, listenAt(t, address))}
 	introduce(t, nodes...)
 	since := nodes[0].ActiveSince(3)
 	require.False(t, since.IsZero())
@@ -245,7 +246,7 @@ func TestTransport_ReconnectsToARestartedMember(t *testing.T) {
 	nodes[0].Send([]*raftpb.Message{beat(1, 3, 1)})
 	soon(t, func() bool { return nodes[0].lostTo[3].Load() > 0 })
 
-	back := start(t, 3, listen(t, address))
+	back := start(t, 3, listenAt(t, address))
 	introduce(t, nodes[0], nodes[1], back)
 	require.True(t, nodes[0].ActiveSince(3).After(since))
 	nodes[0].Send([]*raftpb.Message{appOf(1, 3, 3, 7, 2, 10)})
@@ -256,8 +257,8 @@ func TestTransport_ReconnectsToARestartedMember(t *testing.T) {
 func TestProposals_DoNotDelayOtherMessages(t *testing.T) {
 	blocked, release := make(chan struct{}), make(chan struct{})
 	defer close(release)
-	a := start(t, 1, listen(t, "127.0.0.1:0"))
-	b := start(t, 2, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) {
+	a := start(t, 1, listen(t))
+	b := start(t, 2, listen(t), func(_ *node, c *Config) {
 		deliver := c.Deliver
 		c.Deliver = func(m *raftpb.Message) error {
 			if m.GetType() == raftpb.MsgProp { // the stream stands still, as if the proposal were large
@@ -276,7 +277,7 @@ func TestProposals_DoNotDelayOtherMessages(t *testing.T) {
 }
 
 func TestPipeline_IsUsedWithoutAStream(t *testing.T) {
-	a, b := start(t, 1, listen(t, "127.0.0.1:0")), start(t, 2, listen(t, "127.0.0.1:0"))
+	a, b := start(t, 1, listen(t)), start(t, 2, listen(t))
 	// b does not know a, so that it cannot dial it.
 	require.NoError(t, a.AddRemote(2, []string{b.url}))
 	for i := range 20 {
@@ -301,7 +302,7 @@ func TestPipeline_IsUsedWithoutAStream(t *testing.T) {
 }
 
 func TestRemotesAreBounded(t *testing.T) {
-	a := start(t, 1, listen(t, "127.0.0.1:0"))
+	a := start(t, 1, listen(t))
 	for id := range uint64(3 * maxRemotes) {
 		require.NoError(t, a.AddRemote(id+1, []string{"http://127.0.0.1:1"}))
 	}
@@ -316,7 +317,7 @@ func TestRemotesAreBounded(t *testing.T) {
 }
 
 func TestAllURLsAreTried(t *testing.T) {
-	a, b := start(t, 1, listen(t, "127.0.0.1:0")), start(t, 2, listen(t, "127.0.0.1:0"))
+	a, b := start(t, 1, listen(t)), start(t, 2, listen(t))
 	nowhere := "http://" + member.FreeAddress(t)
 	require.NoError(t, a.Add(2, []string{nowhere, b.url}))
 	require.NoError(t, b.Add(1, []string{nowhere}))
@@ -333,8 +334,8 @@ func TestRemove_SendsPendingMessages(t *testing.T) {
 	const words = 50
 	for name, introduced := range map[string]bool{"stream": true, "pipeline": false} {
 		t.Run(name, func(t *testing.T) {
-			a := start(t, 1, listen(t, "127.0.0.1:0"), func(n *node, _ *Config) { n.durations.farewell = time.Minute })
-			b := start(t, 2, listen(t, "127.0.0.1:0"))
+			a := start(t, 1, listen(t), func(n *node, _ *Config) { n.durations.farewell = time.Minute })
+			b := start(t, 2, listen(t))
 			if introduced {
 				introduce(t, a, b)
 			} else {
@@ -354,7 +355,7 @@ func TestRemove_SendsPendingMessages(t *testing.T) {
 
 // A removed member that reads nothing does not block Remove, and its link is closed in the end.
 func TestRemove_DropsMessagesThatAreNotRead(t *testing.T) {
-	a, b := start(t, 1, listen(t, "127.0.0.1:0")), start(t, 2, listen(t, "127.0.0.1:0"))
+	a, b := start(t, 1, listen(t)), start(t, 2, listen(t))
 	introduce(t, a, b)
 	out := deafStream(t, a)
 	data := make([]byte, 256<<10)
@@ -392,11 +393,11 @@ func TestRemove_MemberLearnsOfItsRemoval(t *testing.T) {
 }
 
 func TestPipeline_ForbiddenMeansRemoved(t *testing.T) {
-	ln := listen(t, "127.0.0.1:0")
+	ln := listen(t)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) })}
 	go func() { _ = server.Serve(ln) }()
 	defer server.Close()
-	a := start(t, 1, listen(t, "127.0.0.1:0"))
+	a := start(t, 1, listen(t))
 	require.NoError(t, a.AddRemote(2, []string{"http://" + ln.Addr().String()}))
 	a.Send([]*raftpb.Message{beat(1, 2, 0)})
 	soon(t, func() bool { return a.gone.Load() == 1 && a.lostTo[2].Load() == 1 })
@@ -405,8 +406,8 @@ func TestPipeline_ForbiddenMeansRemoved(t *testing.T) {
 // The pipeline accepts a message of the largest size, and does not read a larger one.
 func TestPostsAreBounded(t *testing.T) {
 	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: proto.Uint64(1), To: proto.Uint64(2), Entries: []*raftpb.Entry{{Data: make([]byte, 1<<20)}}}
-	a := start(t, 1, listen(t, "127.0.0.1:0"))
-	b := start(t, 2, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) { c.MaxMessage = int64(proto.Size(m)) })
+	a := start(t, 1, listen(t))
+	b := start(t, 2, listen(t), func(_ *node, c *Config) { c.MaxMessage = int64(proto.Size(m)) })
 	require.NoError(t, a.AddRemote(2, []string{b.url}))
 	a.Send([]*raftpb.Message{m})
 	soon(t, func() bool { return b.got.Load() == 1 })
@@ -424,8 +425,8 @@ func TestHandler_RefusesOtherClusters(t *testing.T) {
 		"an old release":  func(_ *node, c *Config) { c.Version = "2.3.7" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := start(t, 1, listen(t, "127.0.0.1:0"))
-			b := start(t, 2, listen(t, "127.0.0.1:0"), change)
+			a := start(t, 1, listen(t))
+			b := start(t, 2, listen(t), change)
 			require.NoError(t, a.Add(2, []string{b.url}))
 			require.NoError(t, b.Add(1, []string{a.url}))
 			b.Send([]*raftpb.Message{beat(2, 1, 0)})
@@ -442,7 +443,7 @@ func TestHandler_RefusesOtherClusters(t *testing.T) {
 // deafStream is a stream to member 3, which has dialed it and reads nothing.
 func deafStream(t testing.TB, a *node) *outgoing {
 	t.Helper()
-	nowhere := listen(t, "127.0.0.1:0") // accepts connections and answers nothing
+	nowhere := listen(t) // accepts connections and answers nothing
 	t.Cleanup(func() { nowhere.Close() })
 	require.NoError(t, a.Add(3, []string{"http://" + nowhere.Addr().String()}))
 	deaf, err := net.Dial("tcp", a.url[len("http://"):])
@@ -456,7 +457,7 @@ func deafStream(t testing.TB, a *node) *outgoing {
 
 // A member that reads nothing costs its own queue only.
 func TestPeer_ThatNeverReadsDelaysNoOthers(t *testing.T) {
-	a, b := start(t, 1, listen(t, "127.0.0.1:0")), start(t, 2, listen(t, "127.0.0.1:0"))
+	a, b := start(t, 1, listen(t)), start(t, 2, listen(t))
 	introduce(t, a, b)
 	out := deafStream(t, a)
 
@@ -482,7 +483,7 @@ func TestPeer_ThatNeverReadsDelaysNoOthers(t *testing.T) {
 }
 
 func TestStream_EndsAfterAWriteThatTakesTooLong(t *testing.T) {
-	a := start(t, 1, listen(t, "127.0.0.1:0"), func(n *node, _ *Config) { n.durations.idle = 500 * time.Millisecond })
+	a := start(t, 1, listen(t), func(n *node, _ *Config) { n.durations.idle = 500 * time.Millisecond })
 	deafStream(t, a)
 	data := make([]byte, 256<<10)
 	for i := range 100 { // more than what the kernel takes
@@ -494,8 +495,8 @@ func TestStream_EndsAfterAWriteThatTakesTooLong(t *testing.T) {
 }
 
 func TestStream_NewOneReplacesTheOld(t *testing.T) {
-	a := start(t, 1, listen(t, "127.0.0.1:0"))
-	nowhere := listen(t, "127.0.0.1:0")
+	a := start(t, 1, listen(t))
+	nowhere := listen(t)
 	defer nowhere.Close()
 	require.NoError(t, a.Add(2, []string{"http://" + nowhere.Addr().String()}))
 	ask := func() *http.Response {
@@ -533,7 +534,7 @@ func TestStream_NewOneReplacesTheOld(t *testing.T) {
 
 // A stream ends with the first message that is not admitted.
 func TestStream_EndsWithARefusedMessage(t *testing.T) {
-	a, b := start(t, 1, listen(t, "127.0.0.1:0")), start(t, 2, listen(t, "127.0.0.1:0"))
+	a, b := start(t, 1, listen(t)), start(t, 2, listen(t))
 	introduce(t, a, b)
 	bad := beat(1, 2, 0)
 	bad.Context = []byte("short")
@@ -547,8 +548,8 @@ func TestStream_EndsWithARefusedMessage(t *testing.T) {
 }
 
 func TestStream_ChecksProposalsButNotTheEntriesOfALeader(t *testing.T) {
-	a := start(t, 1, listen(t, "127.0.0.1:0"))
-	b := start(t, 2, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) {
+	a := start(t, 1, listen(t))
+	b := start(t, 2, listen(t), func(_ *node, c *Config) {
 		c.CheckProposal = func(data []byte) error {
 			if string(data) != "good" {
 				return errors.New("bad request")
@@ -591,7 +592,7 @@ func TestClose_LeavesNoGoroutines(t *testing.T) {
 	for i := range uint64(200) {
 		nodes[0].Send([]*raftpb.Message{beat(1, 2, i), appOf(1, 3, 3, i, 1, 1000), appOf(1, 9, 3, i, 1, 1)})
 	}
-	hole := listen(t, "127.0.0.1:0") // never answers
+	hole := listen(t) // never answers
 	defer hole.Close()
 	require.NoError(t, nodes[0].Add(4, []string{"http://" + hole.Addr().String()}))
 	nodes[0].Send([]*raftpb.Message{beat(1, 4, 0), beat(1, 4, 0)})
@@ -620,7 +621,7 @@ func TestOverTLS(t *testing.T) {
 		// The front has the certificate; the node behind it is called directly.
 		var handler http.Handler
 		ready := make(chan struct{})
-		front := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		front := member.NewHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			<-ready
 			handler.ServeHTTP(w, r)
 		}))
@@ -628,7 +629,7 @@ func TestOverTLS(t *testing.T) {
 		front.StartTLS()
 		t.Cleanup(front.Close)
 		trusted := front.Client().Transport.(*http.Transport).TLSClientConfig
-		n := start(t, uint64(i+1), listen(t, "127.0.0.1:0"), func(_ *node, c *Config) {
+		n := start(t, uint64(i+1), listen(t), func(_ *node, c *Config) {
 			c.PeerURLs = []string{front.URL}
 			c.TLS = trusted.Clone
 		})
@@ -660,7 +661,7 @@ func TestConfigIsChecked(t *testing.T) {
 
 // A member was added with URLs that cannot be dialed. The operator corrects them.
 func TestUpdate_ConnectsAMemberWithURLsThatWereInvalid(t *testing.T) {
-	a, b := start(t, 1, listen(t, "127.0.0.1:0")), start(t, 2, listen(t, "127.0.0.1:0"))
+	a, b := start(t, 1, listen(t)), start(t, 2, listen(t))
 	require.NoError(t, b.Add(1, []string{a.url}))
 	require.Error(t, a.Add(2, []string{"unix://b"}))
 	require.NoError(t, a.Update(2, []string{b.url}))

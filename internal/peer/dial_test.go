@@ -3,7 +3,6 @@ package peer
 import (
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"runtime"
 	"sync"
@@ -11,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"etcd.alt/test/member"
 )
 
 // All connections are dialed from the given local address.
@@ -21,7 +22,7 @@ func TestLocalAddr_IsTheNearEndOfAllConnections(t *testing.T) {
 	from := netip.MustParseAddr("127.0.0.2")
 	var mu sync.Mutex
 	seen := map[string]string{} // host by path
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, _ := net.SplitHostPort(r.RemoteAddr)
 		mu.Lock()
 		seen[r.URL.Path] = host
@@ -29,7 +30,7 @@ func TestLocalAddr_IsTheNearEndOfAllConnections(t *testing.T) {
 		http.NotFound(w, r)
 	}))
 	defer s.Close()
-	n := start(t, 1, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) { c.LocalAddr = from })
+	n := start(t, 1, listen(t), func(_ *node, c *Config) { c.LocalAddr = from })
 	require.NoError(t, n.Add(2, []string{s.URL}))
 	c := NewClient(ClientConfig{LocalAddr: from})
 	defer c.Close()

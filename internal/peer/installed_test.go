@@ -43,7 +43,7 @@ func TestWithTheInstalledEtcd(t *testing.T) {
 	if err != nil {
 		t.Skip("no etcd is installed")
 	}
-	ln := listen(t, "127.0.0.1:0")
+	ln := listen(t)
 	own := "http://" + ln.Addr().String()
 	theirs, clients := "http://"+member.FreeAddress(t), "http://"+member.FreeAddress(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

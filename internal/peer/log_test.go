@@ -12,7 +12,7 @@ import (
 // logged starts a member and returns the lines of its log.
 func logged(t *testing.T, id uint64, change func(*Config)) (*node, *observer.ObservedLogs) {
 	core, lines := observer.New(zapcore.InfoLevel)
-	return start(t, id, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) {
+	return start(t, id, listen(t), func(_ *node, c *Config) {
 		c.Logger = zap.New(core)
 		if change != nil {
 			change(c)
@@ -32,7 +32,7 @@ func line(t *testing.T, lines *observer.ObservedLogs, level zapcore.Level, messa
 // Operators and container scripts search the log for these sentences.
 func TestLog_NamesBothMembersOfAConnection(t *testing.T) {
 	a, ofA := logged(t, 1, nil)
-	b := start(t, 2, listen(t, "127.0.0.1:0"))
+	b := start(t, 2, listen(t))
 	introduce(t, a, b)
 	up := line(t, ofA, zapcore.InfoLevel, "established TCP streaming connection with remote peer")
 	require.Equal(t, []any{"1", "2"}, []any{up["member-id"], up["peer-id"]})
@@ -55,7 +55,7 @@ func TestLog_NamesBothClustersOfAMismatch(t *testing.T) {
 
 func TestLog_NamesTheMemberThatACallWasFor(t *testing.T) {
 	a, ofA := logged(t, 1, nil)
-	b := start(t, 2, listen(t, "127.0.0.1:0"))
+	b := start(t, 2, listen(t))
 	require.NoError(t, a.Add(2, []string{b.url}))
 	require.NoError(t, b.Add(3, []string{a.url}), "an address that another member had before")
 	asked := line(t, ofA, zapcore.WarnLevel, "ignored streaming request; ID mismatch")

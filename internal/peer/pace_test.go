@@ -8,7 +8,6 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"etcd.alt/test/member"
 )
 
 func TestPace_GrowsToItsBound(t *testing.T) {
@@ -72,14 +73,14 @@ func TestTransport_TriesLessOftenWhenRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var tries atomic.Int64
-			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			s := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path != "/raft/probing" {
 					tries.Add(1)
 				}
 				answer(w, r)
 			}))
 			defer s.Close()
-			n := start(t, 1, listen(t, "127.0.0.1:0"))
+			n := start(t, 1, listen(t))
 			n.timing.redialMax, n.timing.refusedMax = rate, time.Second
 			if name == "streams that end" {
 				n.timing.redialMax = time.Minute // a stream that lasts longer was good; a busy machine ends them late
@@ -103,7 +104,7 @@ func TestTransport_DialsLessOftenWhenItsCertificateIsRefused(t *testing.T) {
 		t.Run(tls.VersionName(version), func(t *testing.T) {
 			t.Parallel()
 			var dials atomic.Int64
-			s := httptest.NewUnstartedServer(http.NotFoundHandler())
+			s := member.NewHTTPServer(t, http.NotFoundHandler())
 			s.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool(), MaxVersion: version}
 			s.Config.ErrorLog = log.New(io.Discard, "", 0)
 			s.Config.ConnState = func(_ net.Conn, state http.ConnState) {
@@ -115,7 +116,7 @@ func TestTransport_DialsLessOftenWhenItsCertificateIsRefused(t *testing.T) {
 			defer s.Close()
 			roots := x509.NewCertPool()
 			roots.AddCert(s.Certificate())
-			n := start(t, 1, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) {
+			n := start(t, 1, listen(t), func(_ *node, c *Config) {
 				c.TLS = func() *tls.Config { return &tls.Config{RootCAs: roots} }
 			})
 			n.timing.refusedMax, n.timing.probe = 10*time.Second, time.Hour

@@ -59,7 +59,7 @@ func (c *content) Close() error {
 // pair starts two members. The first sends the bytes of open, and the second passes them to
 // receive.
 func pair(t *testing.T) (a, b *node) {
-	a, b = start(t, 1, listen(t, "127.0.0.1:0")), start(t, 2, listen(t, "127.0.0.1:0"))
+	a, b = start(t, 1, listen(t)), start(t, 2, listen(t))
 	introduce(t, a, b)
 	soon(t, func() bool { return a.link(2).format.Load() == int32(SnapshotStore) })
 	return a, b
@@ -243,7 +243,7 @@ func TestSnapshot_DropsAStuckSender(t *testing.T) {
 
 // upstream answers like a member of the recordings, and passes on the bodies of snapshots. It has one stream, without heartbeats.
 func upstream(t *testing.T, snapshots chan<- []byte) (url string) {
-	ln := listen(t, "127.0.0.1:0")
+	ln := listen(t)
 	stop := make(chan struct{})
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerVersion, "3.7.1")
@@ -276,7 +276,7 @@ func upstream(t *testing.T, snapshots chan<- []byte) (url string) {
 }
 
 func TestSendSnapshot_InTheFormatOfTheReceiver(t *testing.T) {
-	a := start(t, 1, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) {
+	a := start(t, 1, listen(t), func(_ *node, c *Config) {
 		c.OpenSnapshot = func(_ *raftpb.Message, format SnapshotFormat) ([]byte, io.ReadCloser, error) {
 			if format != SnapshotUpstream {
 				return nil, nil, errors.New("the receiver runs upstream's etcd")
@@ -309,8 +309,8 @@ func TestSendSnapshot_InTheFormatOfTheReceiver(t *testing.T) {
 // A stream without link heartbeats is reported as lost. One with heartbeats but no messages is
 // not.
 func TestStream_WithoutHeartbeatsIsLost(t *testing.T) {
-	a := start(t, 1, listen(t, "127.0.0.1:0"), func(n *node, _ *Config) { n.durations.idle = 500 * time.Millisecond })
-	b := start(t, 2, listen(t, "127.0.0.1:0"))
+	a := start(t, 1, listen(t), func(n *node, _ *Config) { n.durations.idle = 500 * time.Millisecond })
+	b := start(t, 2, listen(t))
 	introduce(t, a, b)
 	require.NoError(t, a.Add(3, []string{upstream(t, nil)}))
 	streams := func() [kindsOfStreams]*outgoing {

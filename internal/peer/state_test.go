@@ -4,12 +4,13 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"etcd.alt/test/member"
 )
 
 func TestState_FailsIfTheMemberStalls(t *testing.T) {
@@ -17,7 +18,7 @@ func TestState_FailsIfTheMemberStalls(t *testing.T) {
 	donor := Management{ClusterID: 7, State: func(context.Context, uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error) {
 		return &raftpb.SnapshotMetadata{}, content, nil
 	}}
-	server := httptest.NewServer(http.HandlerFunc(donor.serveState))
+	server := member.StartHTTPServer(t, http.HandlerFunc(donor.serveState))
 	defer server.Close()
 	defer feed.Close()
 	go feed.Write(make([]byte, 64<<10))

@@ -23,7 +23,7 @@ import (
 
 // recordedNode is a node with the identity of one of the recordings.
 func recordedNode(t *testing.T, id uint64, url string) *node {
-	return start(t, id, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) {
+	return start(t, id, listen(t), func(_ *node, c *Config) {
 		c.ClusterID = recorded
 		c.PeerURLs = []string{url}
 	})
@@ -94,7 +94,7 @@ func TestRecordedStreamHeads(t *testing.T) {
 			server, dialer, k = n1, n2, streamMsgApp
 		}
 		// The requests of this implementation.
-		ln := listen(t, "127.0.0.1:0")
+		ln := listen(t)
 		asks := recordedNode(t, dialer, urls[dialer])
 		require.NoError(t, asks.Add(server, []string{"http://" + ln.Addr().String()}))
 		for found := false; !found; {
@@ -130,7 +130,7 @@ func TestRecordedStreamHeads(t *testing.T) {
 }
 
 func TestRecordedPostIsWhatWeSend(t *testing.T) {
-	ln := listen(t, "127.0.0.1:0")
+	ln := listen(t)
 	defer ln.Close()
 	fourth := recordedNode(t, n4, "http://127.0.0.1:45124")
 	require.NoError(t, fourth.AddRemote(n1, []string{"http://" + ln.Addr().String()}))
@@ -154,7 +154,7 @@ func TestRecordedPostIsWhatWeSend(t *testing.T) {
 
 func TestHandler_ChecksRequestsInOrder(t *testing.T) {
 	var dropped atomic.Int64
-	n := start(t, 1, listen(t, "127.0.0.1:0"), func(_ *node, c *Config) { c.DropSnapshot = func(*raftpb.Message) { dropped.Add(1) } })
+	n := start(t, 1, listen(t), func(_ *node, c *Config) { c.DropSnapshot = func(*raftpb.Message) { dropped.Add(1) } })
 	require.NoError(t, n.Add(2, []string{"http://127.0.0.1:1"}))
 	n.removed.Store(3)
 	n.receive = func(*raftpb.Message, io.Reader) error { return nil }
@@ -251,7 +251,7 @@ var clusterOf = []Member{
 
 // manage serves a Management and returns a client of it.
 func manage(t *testing.T, m Management) (url string, c *Client) {
-	ln := listen(t, "127.0.0.1:0")
+	ln := listen(t)
 	server := &http.Server{Handler: m.Handler()}
 	go func() { _ = server.Serve(ln) }()
 	c = NewClient(ClientConfig{ClusterID: m.ClusterID})

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"etcd.alt/internal/listen"
+	"etcd.alt/test/member"
 )
 
 // failing is a listener with some failing calls of Accept at first.
@@ -34,7 +35,7 @@ func (l *failing) Accept() (net.Conn, error) {
 
 func TestServe_GoesOnAfterAnErrorOfAccept(t *testing.T) {
 	h := start(t)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +69,7 @@ func (r *refusals) last() (string, error) {
 
 func secureListener(t *testing.T) net.Listener {
 	cert, _ := selfSigned(t)
-	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{cert}})
+	l, err := tls.Listen("tcp", member.FreeAddress(t), &tls.Config{Certificates: []tls.Certificate{cert}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +117,7 @@ func TestServeOnly_ServesTheProtocolsOfTheListener(t *testing.T) {
 	h := start(t)
 	serve := func(protocols Protocols) {
 		t.Helper()
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", member.FreeAddress(t))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/member"
 )
 
 // pair returns both ends of a TCP connection, each through its Socket.
 func pair(t *testing.T) (a, b net.Conn) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	defer l.Close()
 	a, err = net.Dial("tcp", l.Addr().String())

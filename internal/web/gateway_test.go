@@ -25,6 +25,7 @@ import (
 	"etcd.alt/api/wire"
 	"etcd.alt/internal/methods"
 	"etcd.alt/internal/rpc"
+	"etcd.alt/test/member"
 )
 
 // fine is a healthy member.
@@ -48,7 +49,7 @@ func serveBehind(t *testing.T, handler http.Handler, methods []rpc.Method) strin
 	t.Helper()
 	s, err := rpc.NewServer(rpc.Options{Methods: methods, Web: handler})
 	require.NoError(t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	var serving sync.WaitGroup
 	serving.Go(func() {

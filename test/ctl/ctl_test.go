@@ -91,7 +91,7 @@ func startMember(ts *testscript.TestScript, _ bool, args []string) {
 		c := server.Default()
 		c.DataDir = filepath.Join(ts.Getenv("WORK"), "member")
 		c.ListenClientURLs, c.AdvertiseClientURLs = at, at
-		c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
+		c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: freeAddress(ts)}}
 		c.UnsafeNoFsync = true
 		c.BcryptCost = 4
 		if everywhere {

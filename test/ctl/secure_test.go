@@ -44,7 +44,7 @@ func startSecureDoor(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 	pool := x509.NewCertPool()
 	pool.AddCert(parsed)
-	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
+	l, err := tls.Listen("tcp", freeAddress(ts), &tls.Config{
 		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
 		ClientCAs:    pool, ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: []string{"h2"},
 	})

@@ -29,6 +29,7 @@ type Member struct {
 	args    []string
 	logFile string
 	address string
+	peer    string
 
 	cmd    *exec.Cmd     // nil while it does not run
 	exited chan struct{} // closed when cmd has ended
@@ -68,7 +69,7 @@ func BuildIn(dir string) (binary string, err error) {
 func Of(t testing.TB, binary string) *Member {
 	t.Helper()
 	dir := t.TempDir()
-	m := &Member{t: t, binary: binary, dir: filepath.Join(dir, "data"), logFile: filepath.Join(dir, "log"), address: FreeAddress(t)}
+	m := &Member{t: t, binary: binary, dir: filepath.Join(dir, "data"), logFile: filepath.Join(dir, "log"), address: FreeAddress(t), peer: FreeAddress(t)}
 	t.Cleanup(func() {
 		if m.cmd != nil {
 			m.Kill()
@@ -120,7 +121,7 @@ func (m *Member) Launch() {
 	log, err := os.OpenFile(m.logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	require.NoError(m.t, err)
 	defer log.Close()
-	args := append([]string{"--data-dir", m.dir, "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", "http://127.0.0.1:0"}, m.args...)
+	args := append([]string{"--data-dir", m.dir, "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", "http://" + m.peer}, m.args...)
 	m.cmd = exec.Command(m.binary, args...)
 	m.cmd.Stdout, m.cmd.Stderr = log, log
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -65,6 +65,15 @@ func listen(port int) (net.Listener, error) {
 	return net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 }
 
+// Listen listens on an Address. The caller closes the listener.
+func Listen() (net.Listener, error) {
+	address, err := Address()
+	if err != nil {
+		return nil, err
+	}
+	return net.Listen("tcp", address)
+}
+
 // FreeAddress is Address for tests.
 func FreeAddress(t testing.TB) string {
 	t.Helper()

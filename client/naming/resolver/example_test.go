@@ -16,6 +16,7 @@ import (
 	"etcd.alt/client/naming/endpoints"
 	"etcd.alt/client/naming/resolver"
 	"etcd.alt/embed"
+	testmember "etcd.alt/test/member"
 )
 
 // A gRPC connection finds a service by its name. Here the service is the member itself.
@@ -27,7 +28,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	service, err := net.Listen("tcp", "127.0.0.1:0")
+	service, err := testmember.Listen() // a free port of 127.0.0.1
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -48,7 +48,7 @@ func (m *Member) placed() []string {
 		"--data-dir", m.dataDir(),
 		"--listen-client-urls", m.ownURL(),
 		"--advertise-client-urls", m.URL(),
-		"--listen-peer-urls", "http://127.0.0.1:0",
+		"--listen-peer-urls", "http://" + m.peerAddress,
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"etcd.alt/test/member"
 )
 
 // Host is a member behind its door.
@@ -46,7 +48,7 @@ func Listen(n int) (*Network, error) {
 	w := &Network{links: make([][]*link, n)}
 	w.mu.greeting, w.mu.conns = map[net.Conn]bool{}, map[*conn]ends{}
 	for from := range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := member.Listen()
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("network: %w", err), w.Close())
 		}

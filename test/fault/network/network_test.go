@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/member"
 )
 
 // pair returns a network of two members. Member 1 returns all bytes after the header of a
@@ -20,7 +22,7 @@ func pair(t *testing.T) *Network {
 	n, err := Listen(2)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
 	t.Cleanup(func() { l.Close() })
 	go func() {
