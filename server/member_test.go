@@ -168,7 +168,9 @@ func TestStart_Refusals(t *testing.T) {
 		c := testConfig(t)
 		m := start(t, c)
 		defer m.Close()
-		fails(t, c, "is in use by another process")
+		second := testConfig(t)
+		second.DataDir = c.DataDir
+		fails(t, second, "is in use by another process")
 	})
 	t.Run("port in use", func(t *testing.T) {
 		l, err := net.Listen("tcp", member.FreeAddress(t))

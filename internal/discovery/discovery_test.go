@@ -42,7 +42,7 @@ func TestJoin_OutlivesACompaction(t *testing.T) {
 	c := server.Default()
 	c.DataDir = filepath.Join(t.TempDir(), "data")
 	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
-	c.ListenPeerURLs = c.ListenClientURLs
+	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
 	c.UnsafeNoFsync = true
 	m, err := server.Start(ctx, c, zap.NewNop())
 	require.NoError(t, err)

@@ -13,7 +13,7 @@ import (
 
 // tools has the packages for tests, measurements and builds, which the table leaves out, with the packages that each may import.
 var tools = map[string][]string{
-	"bench":                {},
+	"bench":                {"test/member"},
 	"bench/echo":           {},
 	"internal/srv/srvtest": {},
 	"scripts/manual":       {},
@@ -28,7 +28,7 @@ var tools = map[string][]string{
 	"test/fault/fencing":   {"test/fault/outside"},
 	"test/fault/history":   {},
 	"test/fault/lifetime":  {},
-	"test/fault/network":   {},
+	"test/fault/network":   {"test/member"},
 	"test/fault/outside":   {"test/fault/history"},
 	"test/fault/rights":    {},
 	"test/h2spec":          {"test/member"},
