@@ -13,6 +13,7 @@ import (
 	"etcd.alt/internal/lease"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/mvcc"
+	"etcd.alt/internal/pbwire"
 	"etcd.alt/internal/store"
 )
 
@@ -68,9 +69,9 @@ type Machine struct {
 	durable uint64 // the last durable entry, as last read from the store
 	flushes uint64 // the store's number of flushes when durable was read
 
-	request etcdserverpb.InternalRaftRequest // reused from entry to entry
-	batch   *store.Batch                     // the batch of the running Apply
-	effects Effects                          // the result of the running or the last Apply
+	decoder pbwire.Decoder // has the messages of the current request; results must not point to them
+	batch   *store.Batch   // the batch of the running Apply
+	effects Effects        // the result of the running or the last Apply
 	results []Result
 	judged  judged
 	room    mvcc.Room // limits the reads for the answer to the current request
@@ -283,10 +284,9 @@ func (m *Machine) publish(applied uint64) []lease.Change {
 // applyRequest applies the request in a normal entry. Its error is fatal. An error of the
 // request itself is in the answer.
 func (m *Machine) applyRequest(e *raftpb.Entry, wanted func(uint64) bool) error {
-	r := &m.request
-	r.Reset()
 	// The request aliases the entry's data, which is never changed.
-	if err := r.UnmarshalVTUnsafe(e.GetData()); err != nil {
+	r, err := m.decoder.Replicated(e.GetData())
+	if err != nil {
 		if IsOfEtcd2(e.GetData()) {
 			return nil
 		}
@@ -303,7 +303,7 @@ func (m *Machine) applyRequest(e *raftpb.Entry, wanted func(uint64) bool) error 
 	}
 	m.results = append(m.results, Result{})
 	res := &m.results[len(m.results)-1]
-	err := m.apply(r, e, room, res)
+	err = m.apply(r, e, room, res)
 	if err != nil {
 		var fatal *fatalError
 		if errors.As(err, &fatal) {

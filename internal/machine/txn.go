@@ -19,7 +19,7 @@ type TxnResult struct {
 // OpResult is the result of one operation. Its Revision is in the header of the operation's
 // response. A nested transaction has Txn set.
 type OpResult struct {
-	Op *etcdserverpb.RequestOp
+	Kind Kind // Range, Put, DeleteRange or Txn
 	Result
 }
 
@@ -68,7 +68,7 @@ func ReadTxn(v *mvcc.View, r *etcdserverpb.TxnRequest, budget int) (*TxnResult, 
 	room := mvcc.NewRoom()
 	for i, op := range p.ops {
 		o := &res.Ops[i]
-		o.Op, o.Revision = op, v.Revision
+		o.Kind, o.Revision = Range, v.Revision
 		if o.Range, err = v.Read(op.GetRequestRange(), &room, &budget); err != nil {
 			return nil, err
 		}
@@ -143,19 +143,21 @@ func (m *Machine) run(p *path, room *mvcc.Room, res *TxnResult) error {
 	res.Ops = make([]OpResult, len(p.ops))
 	for i, op := range p.ops {
 		o := &res.Ops[i]
-		o.Op = op
 		var err error
 		switch {
 		case op.GetRequestRange() != nil:
+			o.Kind = Range
 			if room != nil {
 				err = m.readRange(op.GetRequestRange(), room, &o.Result)
 			}
 		case op.GetRequestPut() != nil:
+			o.Kind = Put
 			err = m.doPut(op.GetRequestPut(), room, &o.Result)
 		case op.GetRequestDeleteRange() != nil:
+			o.Kind = DeleteRange
 			err = m.deleteRange(op.GetRequestDeleteRange(), room, &o.Result)
 		case op.GetRequestTxn() != nil:
-			o.Txn = &TxnResult{}
+			o.Kind, o.Txn = Txn, &TxnResult{}
 			err = m.run(p.nested[i], room, o.Txn)
 		}
 		if err != nil {

@@ -4,6 +4,8 @@ import (
 	"math"
 
 	"etcd.alt/api/errs"
+	"google.golang.org/protobuf/proto"
+
 	"etcd.alt/api/etcdserverpb"
 )
 
@@ -165,7 +167,7 @@ func (l *Listing) held() int {
 }
 
 // Read answers a range from the present state, with the changes of the open entry. If the
-// records do not fit into room, they are listed in Later.
+// records do not fit into room, they are listed in Later, which keeps the keys of q, but not q itself.
 func (u *Update) Read(q *etcdserverpb.RangeRequest, room *Room) (Result, error) {
 	now := u.Now()
 	if now.Fits(q, room) {
@@ -177,7 +179,7 @@ func (u *Update) Read(q *etcdserverpb.RangeRequest, room *Room) (Result, error) 
 	if _, err := now.At(q.Revision); err != nil {
 		return Result{}, err
 	}
-	l := &Listing{request: q, span: newSpan(q.Key, q.RangeEnd), revision: now.Revision, holds: u.revision}
+	l := &Listing{request: proto.CloneOf(q), span: newSpan(q.Key, q.RangeEnd), revision: now.Revision, holds: u.revision}
 	if q.Revision > 0 {
 		l.revision, l.holds = q.Revision, q.Revision
 	} else {

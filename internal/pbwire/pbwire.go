@@ -1,5 +1,6 @@
 // Package pbwire encodes parts of protobuf messages by hand, for frequent responses. It also inspects
-// requests before they are decoded: the nesting of a transaction, and whether a request may touch many keys.
+// requests before they are decoded: the nesting of a transaction, and whether a request may touch many keys. Decoder decodes
+// frequent transactions with few allocations.
 package pbwire
 
 import "google.golang.org/protobuf/encoding/protowire"

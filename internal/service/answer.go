@@ -110,12 +110,12 @@ func sizeCounts(count int64, more bool) int {
 
 // opOf returns the field of a ResponseOp that answers an operation.
 func opOf(o *machine.OpResult) protowire.Number {
-	switch {
-	case o.Op.GetRequestRange() != nil:
+	switch o.Kind {
+	case machine.Range:
 		return opRange
-	case o.Op.GetRequestPut() != nil:
+	case machine.Put:
 		return opPut
-	case o.Op.GetRequestDeleteRange() != nil:
+	case machine.DeleteRange:
 		return opDelete
 	}
 	return opTxn

@@ -291,8 +291,13 @@ func (s *Service) txn(c *rpc.Call) {
 
 // beginTxn checks a transaction and starts it: as a read, or as a proposal.
 func (s *Service) beginTxn(c *rpc.Call, payload []byte) {
-	r := &etcdserverpb.TxnRequest{}
-	if !decoded(c, r.UnmarshalVTUnsafe(payload)) {
+	d, ok := s.decoders.Get().(*pbwire.Decoder)
+	if !ok {
+		d = &pbwire.Decoder{}
+	}
+	defer s.decoders.Put(d)
+	r, err := d.Txn(payload)
+	if !decoded(c, err) {
 		return
 	}
 	access.AuditRequest(c, r)
@@ -318,7 +323,7 @@ func (s *Service) beginTxn(c *rpc.Call, payload []byte) {
 	s.linearizable(c, read, func(err error) { s.counts.readTxn(c, 0, err) })
 }
 
-// beginWrites does the same as beginPut for a transaction; payload has the encoded request.
+// beginWrites does the same as beginPut for a transaction; payload has the encoded request. It keeps neither r nor payload.
 func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload []byte, caughtUp, admitted bool) {
 	by, err := s.access.CallerPermissions(c)
 	if err == nil {

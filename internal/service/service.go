@@ -104,6 +104,7 @@ type Service struct {
 	lessor   *lessor.Lessor
 	workers  workers
 	raising  raising
+	decoders sync.Pool // of *pbwire.Decoder
 
 	counts       *counts
 	promotions   promotions
