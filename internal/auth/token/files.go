@@ -16,86 +16,8 @@ import (
 	"etcd.alt/internal/cert"
 )
 
-// load reads the configured files at the start. An error names the option and the file.
-func (c *Config) load() (*keySet, error) { return c.loadKeys(c.PublicKeys) }
-
-// reload is like load, but refuses a file of public keys with an incomplete PEM block. Such a file
-// may be half-written. Files that had such a block in the set before are still accepted, so that they do not
-// prevent the removal of a key.
-func (c *Config) reload(before *keySet) (*keySet, error) { return c.loadKeys(before.cut) }
-
-// loadKeys reads the configured files. Those in mayBeCut may have an incomplete PEM block.
-func (c *Config) loadKeys(mayBeCut []string) (*keySet, error) {
-	if c.sharesSecret() {
-		return c.loadSecrets()
-	}
-	var keys []key
-	var cut, unused []string
-	for _, path := range c.PublicKeys {
-		file, err := c.loadPublic(path)
-		if err != nil {
-			return nil, err
-		}
-		if file.cut {
-			if !slices.Contains(mayBeCut, path) {
-				return nil, c.failure("pub-key", path)(errors.New("it is damaged: a PEM block in it is incomplete"))
-			}
-			cut = append(cut, path)
-		}
-		if file.unused {
-			unused = append(unused, path)
-		}
-		keys = append(keys, file.keys...)
-	}
-	var private any
-	signer := -1
-	if c.PrivateKey != "" {
-		k, p, err := c.loadPrivate()
-		if err != nil {
-			return nil, err
-		}
-		if private, signer = p, slices.IndexFunc(keys, k.same); signer < 0 {
-			if len(keys) > 0 {
-				return nil, fmt.Errorf("%s %s is not the private key of %s %s", c.option("priv-key"), c.PrivateKey, c.option("pub-key"), strings.Join(c.PublicKeys, ", "))
-			}
-			keys, signer = append(keys, k), 0
-		}
-	}
-	var ignored []string
-	if c.KeySet != "" {
-		more, bad, err := c.loadKeySet()
-		if err != nil {
-			return nil, err
-		}
-		keys, ignored = append(keys, more...), bad
-	}
-	if len(keys) > maxKeys {
-		return nil, fmt.Errorf("there are %d keys in %s, and %d at most", len(keys), strings.Join(c.paths(), ", "), maxKeys)
-	}
-	set := newKeySet(keys, signer, private)
-	set.ignored, set.cut, set.unused = ignored, cut, unused
-	return set, nil
-}
-
 // leastSecret is the minimal size of a secret, in bytes.
 const leastSecret = 16
-
-// loadSecrets reads the secrets for HS*. The first one signs.
-func (c *Config) loadSecrets() (*keySet, error) {
-	secret, err := c.loadSecret("priv-key", c.PrivateKey)
-	if err != nil {
-		return nil, err
-	}
-	keys := []key{secretKey(secret, c.SignMethod)}
-	for _, path := range c.OtherSecrets {
-		other, err := c.loadSecret("other-secret", path)
-		if err != nil {
-			return nil, err
-		}
-		keys = append(keys, secretKey(other, c.SignMethod))
-	}
-	return newKeySet(keys, 0, secret), nil
-}
 
 func (c *Config) loadSecret(option, path string) ([]byte, error) {
 	fail := c.failure(option, path)

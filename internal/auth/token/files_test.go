@@ -1,6 +1,7 @@
 package token
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -13,12 +14,14 @@ func TestReload_RefusesACutBundle(t *testing.T) {
 	path := writeFile(t, "pub", slices.Concat(first, second, []byte("# -----BEGIN PUBLIC KEY-----\n")))
 	config := must(Parse("jwt,sign-method=EdDSA,pub-key=" + path))
 	whole := must(config.load())
-	require.Len(t, must(config.reload(whole)).keys, 2)
 	for _, n := range []int{3, 15, 50, len(second) - 3} {
 		writeFile(t, path, slices.Concat(first, second[:n]))
-		_, err := config.reload(whole)
-		require.ErrorContains(t, err, path+": it is damaged")
-		require.Len(t, must(config.reload(must(config.load()))).keys, 1, "the file was cut at the start")
+		now, failures := config.reload(whole)
+		require.ErrorContains(t, errors.Join(failures...), path+": it is damaged")
+		require.Len(t, now.keySet().keys, 2)
+		now, failures = config.reload(must(config.load()))
+		require.Empty(t, failures, "the file was cut at the start")
+		require.Len(t, now.keySet().keys, 1)
 	}
 }
 
@@ -30,7 +33,7 @@ func TestLoad_IgnoresByteOrderMarks(t *testing.T) {
 	config := must(Parse("jwt,sign-method=EdDSA,pub-key=" + public + ",priv-key=" + private + ",jwks=" + set))
 	loaded, err := config.load()
 	require.NoError(t, err)
-	require.Len(t, loaded.keys, 3)
+	require.Len(t, loaded.keySet().keys, 3)
 	config = must(Parse("jwt,sign-method=HS256,priv-key=" + writeFile(t, "secret", slices.Concat(bom, pkix1(signer)))))
 	_, err = config.load()
 	require.ErrorContains(t, err, "it holds a PUBLIC KEY")
@@ -39,6 +42,6 @@ func TestLoad_IgnoresByteOrderMarks(t *testing.T) {
 func TestLoad_ReadsPublicKeysAfterACertificate(t *testing.T) {
 	path := writeFile(t, "pub", slices.Concat(certificate(newEd(t)), certificate(newEd(t)), pkcs8(newEd(t)), pkix1(newEd(t))))
 	p, _, logs := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+path)
-	require.Len(t, must(p.config.load()).keys, 2)
+	require.Len(t, must(p.config.load()).keySet().keys, 2)
 	require.Equal(t, 1, logs.FilterMessageSnippet("ignoring certificates after the first one").Len())
 }

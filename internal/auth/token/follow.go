@@ -2,6 +2,7 @@ package token
 
 import (
 	"cmp"
+	"errors"
 	"time"
 
 	"go.uber.org/zap"
@@ -26,27 +27,28 @@ func (p *signed) routineFollow() {
 	}
 }
 
-// look loads the keys if the files have changed. If the files are invalid, the last valid keys
+// look loads the keys if the files have changed. If a file is invalid, its last valid keys
 // remain in use.
 func (p *signed) look() {
 	p.follow.Lock()
 	defer p.follow.Unlock()
 	seen := p.config.look()
 	if seen == p.follow.seen { // the files have not changed
-		p.follow.complaint = ""
 		return
 	}
-	old := p.set.Load()
-	set, err := p.config.reload(old)
-	if err != nil {
-		if err = p.config.named(err); err.Error() != p.follow.complaint {
+	now, failures := p.config.reload(p.follow.contents)
+	p.follow.contents = now
+	if len(failures) == 0 {
+		p.follow.seen, p.follow.complaint = seen, ""
+		p.warnIgnored(now)
+	} else {
+		p.follow.seen = [32]byte{} // the keys in use may match no earlier state of the files
+		if err := p.config.named(errors.Join(failures...)); err.Error() != p.follow.complaint {
 			p.follow.complaint = err.Error()
 			p.logger.Error("failed to load changed token keys; keeping the previous keys", zap.Error(err))
 		}
-		return
 	}
-	p.follow.seen, p.follow.complaint = seen, ""
-	p.warnIgnored(set)
+	old, set := p.set.Load(), now.keySet()
 	if set.same(old) {
 		return
 	}
@@ -76,13 +78,15 @@ func (p *signed) describe(set *keySet) []zap.Field {
 
 // warnIgnored logs the unusable keys of the JSON file, in one line, and each file with unused certificates.
 // It is called once for each content of the files.
-func (p *signed) warnIgnored(set *keySet) {
+func (p *signed) warnIgnored(c contents) {
 	const most = 8 // limit of the reasons in one line
-	if n := len(set.ignored); n > 0 {
+	if n := len(c.ignored); n > 0 {
 		p.logger.Warn("ignoring keys that cannot be used", zap.String("file", p.config.KeySet),
-			zap.Int("ignored", n), zap.Strings("errors", set.ignored[:min(n, most)]))
+			zap.Int("ignored", n), zap.Strings("errors", c.ignored[:min(n, most)]))
 	}
-	for _, path := range set.unused {
-		p.logger.Warn("ignoring certificates after the first one; repeat pub-key for each certificate", zap.String("file", path))
+	for i, file := range c.pair.public {
+		if file.unused {
+			p.logger.Warn("ignoring certificates after the first one; repeat pub-key for each certificate", zap.String("file", p.config.PublicKeys[i]))
+		}
 	}
 }

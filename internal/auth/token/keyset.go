@@ -19,11 +19,8 @@ import (
 // keySet has the keys in use, and caches for them. It does not change; a new one replaces it.
 type keySet struct {
 	keys    []key
-	signer  *key     // the element of keys that matches private
-	private any      // the private key; nil if this member issues no tokens
-	ignored []string // the reason for each unusable key of the JSON file
-	unused  []string // the files of public keys with publicFile.unused
-	cut     []string // the files of public keys that have an incomplete PEM block
+	signer  *key // the element of keys that matches private
+	private any  // the private key; nil if this member issues no tokens
 
 	era     *era
 	known   *memory

@@ -1,6 +1,8 @@
 package token
 
 import (
+	"os"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -47,5 +49,51 @@ func TestSecrets_AreReplacedWithoutARefusedToken(t *testing.T) {
 		_, err := m.Read(first)
 		require.ErrorIs(t, err, ErrInvalid)
 		accepted(must(m.Issue(alice)))
+	}
+}
+
+func TestKeys_AreReplacedBesideADamagedFile(t *testing.T) {
+	stolen, next, other := newEd(t), newEd(t), newEd(t)
+	for option, content := range map[string][]byte{"jwks": jwksOf(jwkOf(other.Public(), nil)), "pub-key": pkix1(other)} {
+		public, private, third := writeFile(t, "pub", pkix1(stolen)), writeFile(t, "key", pkcs8(stolen)), writeFile(t, "third", content)
+		p, _, _ := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+public+",priv-key="+private+","+option+"="+third)
+		first := must(p.Issue(alice))
+
+		writeFile(t, third, nil)
+		writeFile(t, public, pkix1(next))
+		writeFile(t, private, pkcs8(next))
+		p.look()
+		_, err := p.Read(first)
+		require.ErrorIs(t, err, ErrInvalid, option)
+		require.Len(t, p.set.Load().keys, 2, "the damaged file keeps its key")
+
+		writeFile(t, public, pkix1(stolen))
+		writeFile(t, private, pkcs8(stolen))
+		writeFile(t, third, content)
+		p.look()
+		_, err = p.Read(first)
+		require.NoError(t, err, "all files are as at the start")
+	}
+}
+
+func TestSecrets_AreReplacedBesideADeletedFile(t *testing.T) {
+	app, other := writeFile(t, "app", []byte("a secret that was stolen")), writeFile(t, "other", []byte("a secret that stays"))
+	p, _, _ := startSigned(t, "jwt,sign-method=HS256,priv-key="+app+",other-secret="+other)
+	first := must(p.Issue(alice))
+	require.NoError(t, os.Remove(other))
+	writeFile(t, app, []byte("a secret that is new"))
+	p.look()
+	_, err := p.Read(first)
+	require.ErrorIs(t, err, ErrInvalid)
+}
+
+func TestKeys_ARepairedFileMustStayWhole(t *testing.T) {
+	whole := slices.Concat(pkix1(newEd(t)), pkix1(newEd(t)))
+	path := writeFile(t, "pub", slices.Concat(whole, whole[:50]))
+	p, _, _ := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+path)
+	for _, content := range [][]byte{whole, whole[:len(whole)-50]} {
+		writeFile(t, path, content)
+		p.look()
+		require.Len(t, p.set.Load().keys, 2)
 	}
 }

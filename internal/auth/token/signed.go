@@ -25,6 +25,7 @@ type signed struct {
 	follow struct { // the last state of the files, for routineFollow
 		sync.Mutex
 		seen      [32]byte
+		contents  contents
 		complaint string
 	}
 	stop    chan struct{}
@@ -35,13 +36,15 @@ type signed struct {
 func newSigned(o Options) (*signed, error) {
 	p := &signed{config: o.Config, cluster: o.ClusterID, now: o.Now, logger: o.Logger, stop: make(chan struct{})}
 	p.follow.seen = p.config.look()
-	set, err := p.config.load()
+	loaded, err := p.config.load()
 	if err != nil {
 		return nil, p.config.named(err)
 	}
+	set := loaded.keySet()
+	p.follow.contents = loaded
 	p.set.Store(set)
 	p.reasons.logger = o.Logger
-	p.warnIgnored(set)
+	p.warnIgnored(loaded)
 	p.logger.Info("loaded token keys", p.describe(set)...)
 	p.stopped.Go(p.routineFollow)
 	return p, nil

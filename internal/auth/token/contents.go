@@ -1,0 +1,123 @@
+package token
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// contents has the last usable content of each key file. So a damaged file does not prevent the removal of a key from another one.
+type contents struct {
+	pair    pair
+	others  []key    // one for each file in Config.OtherSecrets
+	listed  []key    // the keys of Config.KeySet
+	ignored []string // the reason for each unusable key of Config.KeySet
+}
+
+// pair has the contents of the files that must match.
+type pair struct {
+	public  []publicFile // one for each file in Config.PublicKeys
+	private any          // the private key or the secret; nil if there is none
+	signer  key          // verifies the signatures of private
+}
+
+// load reads the configured files at the start. An error names the option and the file.
+func (c *Config) load() (contents, error) {
+	start := contents{
+		pair:   pair{public: slices.Repeat([]publicFile{{cut: true}}, len(c.PublicKeys))},
+		others: make([]key, len(c.OtherSecrets)),
+	}
+	loaded, failures := c.reload(start)
+	if len(failures) > 0 {
+		return contents{}, failures[0]
+	}
+	return loaded, nil
+}
+
+// reload reads the configured files. If a file cannot be used, its content stays as before, and failures has the reason.
+func (c *Config) reload(before contents) (now contents, failures []error) {
+	usable := func(err error) bool {
+		if err != nil {
+			failures = append(failures, err)
+		}
+		return err == nil
+	}
+	now = before
+	now.pair.public, now.others = slices.Clone(before.pair.public), slices.Clone(before.others)
+	for i, path := range c.PublicKeys {
+		if file, err := c.reloadPublic(path, before.pair.public[i]); usable(err) {
+			now.pair.public[i] = file
+		}
+	}
+	if signer, private, err := c.loadSigner(); usable(err) {
+		now.pair.signer, now.pair.private = signer, private
+	}
+	if !usable(c.checkPair(now.pair)) {
+		now.pair = before.pair
+	}
+	for i, path := range c.OtherSecrets {
+		if secret, err := c.loadSecret("other-secret", path); usable(err) {
+			now.others[i] = secretKey(secret, c.SignMethod)
+		}
+	}
+	if c.KeySet != "" {
+		if keys, ignored, err := c.loadKeySet(); usable(err) {
+			now.listed, now.ignored = keys, ignored
+		}
+	}
+	if n := len(now.pair.keys()) + len(now.listed); n > maxKeys {
+		return before, append(failures, fmt.Errorf("there are %d keys in %s, and %d at most", n, strings.Join(c.paths(), ", "), maxKeys))
+	}
+	return now, failures
+}
+
+// reloadPublic is like loadPublic, but refuses an incomplete PEM block, because the file may be half-written. If the file
+// had such a block before, it is accepted, so that a key can be removed from it.
+func (c *Config) reloadPublic(path string, before publicFile) (publicFile, error) {
+	file, err := c.loadPublic(path)
+	if err == nil && file.cut && !before.cut {
+		err = c.failure("pub-key", path)(errors.New("it is damaged: a PEM block in it is incomplete"))
+	}
+	return file, err
+}
+
+// loadSigner reads the private key or the secret, if one is configured.
+func (c *Config) loadSigner() (signer key, private any, err error) {
+	switch {
+	case c.sharesSecret():
+		secret, err := c.loadSecret("priv-key", c.PrivateKey)
+		return secretKey(secret, c.SignMethod), secret, err
+	case c.PrivateKey != "":
+		return c.loadPrivate()
+	}
+	return key{}, nil, nil
+}
+
+// checkPair returns an error if no public key belongs to the private one.
+func (c *Config) checkPair(p pair) error {
+	if p.private == nil || slices.ContainsFunc(p.keys(), p.signer.same) {
+		return nil
+	}
+	return fmt.Errorf("%s %s is not the private key of %s %s", c.option("priv-key"), c.PrivateKey, c.option("pub-key"), strings.Join(c.PublicKeys, ", "))
+}
+
+// keys returns the public keys. Without files of public keys, it returns the key of the signer.
+func (p pair) keys() (keys []key) {
+	if len(p.public) == 0 && p.private != nil {
+		return []key{p.signer}
+	}
+	for _, file := range p.public {
+		keys = append(keys, file.keys...)
+	}
+	return keys
+}
+
+// keySet returns a new set with all keys.
+func (c contents) keySet() *keySet {
+	keys, signer := slices.Concat(c.pair.keys(), c.others, c.listed), -1
+	if c.pair.private != nil {
+		signer = slices.IndexFunc(keys, c.pair.signer.same)
+	}
+	return newKeySet(keys, signer, c.pair.private)
+}
