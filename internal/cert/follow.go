@@ -7,6 +7,9 @@ import (
 	"go.uber.org/zap"
 )
 
+// rereadAfter is how long an unchanged stamp is trusted. "cp -p" keeps the stamp if the new file has the time and the size of the old one.
+const rereadAfter = time.Minute
+
 // follower has the last valid contents of the files.
 type follower struct {
 	files  Files
@@ -16,9 +19,10 @@ type follower struct {
 	mu struct {
 		sync.Mutex
 		good       *material
-		generation int   // changes with good
-		seen       stamp // the stamp of the files at the last reading
-		settled    bool  // any later change will have a stamp that differs from seen
+		generation int       // changes with good
+		seen       stamp     // the stamp of the files at the last reading
+		settled    bool      // a later change will have a later modification time
+		readAt     time.Time // the time of the last reading
 		complaint  string
 		warned     bool // the expiry of the CRL was logged in this generation
 	}
@@ -44,7 +48,7 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 	if err != nil {
 		return nil, err
 	}
-	f.mu.good, f.mu.seen, f.mu.settled = good, seen, !seen.fresh(now)
+	f.mu.good, f.mu.seen, f.mu.settled, f.mu.readAt = good, seen, !seen.fresh(now), now
 	f.warnStale(now)
 	return f, nil
 }
@@ -73,14 +77,14 @@ func (f *follower) now() (m *material, generation int) {
 		}
 	}
 	seen := f.files.look()
-	if f.mu.settled && seen.same(&f.mu.seen) {
+	if f.mu.settled && seen.same(&f.mu.seen) && now.Sub(f.mu.readAt) < rereadAfter {
 		return f.mu.good, f.mu.generation
 	}
 	m, err := f.files.load(*f.mu.good)
 	changed := !seen.same(&f.mu.seen)
 	// After an error the files are read again each time, because a change of permissions may
 	// not change the stamp.
-	f.mu.seen, f.mu.settled = seen, err == nil && !seen.fresh(now)
+	f.mu.seen, f.mu.settled, f.mu.readAt = seen, err == nil && !seen.fresh(now), now
 	reloaded := !m.same(f.mu.good)
 	if reloaded {
 		f.mu.good, f.mu.warned = m, false

@@ -2,6 +2,7 @@ package cert
 
 import (
 	"crypto/x509"
+	"fmt"
 	"os"
 	"slices"
 	"syscall"
@@ -207,4 +208,22 @@ func TestReload_ParsesNoUnchangedCRL(t *testing.T) {
 	require.NoError(t, os.WriteFile(files.CA, contentOf(t, newAuthority(t, "ca").path("ca")), 0o600))
 	_, err = files.load(*before)
 	require.ErrorContains(t, err, "is not signed by that CA", "other authorities check the list again")
+}
+
+// Reproducible builds give all files the same time.
+func TestReload_FindsAChangeWithTheSameTimeAndSize(t *testing.T) {
+	files := newAuthority(t, "ca").issue("server")
+	overwrite := func(ca []byte) {
+		require.NoError(t, os.WriteFile(files.CA, fmt.Appendf(nil, "%-4096s", ca), 0o600))
+		for _, path := range files.paths() {
+			require.NoError(t, os.Chtimes(path, time.Unix(1, 0), time.Unix(1, 0)))
+		}
+	}
+	overwrite(contentOf(t, files.CA))
+	f, err := follow(files, nil, nil)
+	require.NoError(t, err)
+	overwrite(contentOf(t, newAuthority(t, "other").issue("server").CA))
+	f.mu.readAt = f.mu.readAt.Add(-rereadAfter)
+	_, generation := f.now()
+	require.Equal(t, 1, generation)
 }
