@@ -45,7 +45,10 @@ func (l *Log) Open(newest func(before int64) (Revision, bool, error)) error {
 	if l.o.ReadOnly {
 		l.waste.take()
 	}
-	return l.clean(nil)
+	if err := l.clean(nil); err != nil {
+		return errors.Join(err, l.Close(false))
+	}
+	return nil
 }
 
 // IsUnfinished reports whether a file name belongs to a segment that a Rewrite or an Adopt has not finished. Such a file may be

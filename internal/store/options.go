@@ -170,6 +170,7 @@ func (s *Store) flushEnded(info pebble.FlushInfo) {
 	s.flushErr.Store(&info.Err)
 	s.flushes.Add(1)
 	s.asked.Store(false)
+	s.flushAgain()
 	s.outdateSample()
 	if s.opts.OnFlush != nil {
 		s.opts.OnFlush()
@@ -194,6 +195,7 @@ func (s *Store) corrupted(info pebble.DataCorruptionInfo) {
 	s.damage(fmt.Errorf("%s is damaged: %w", info.Path, info.Details))
 }
 
+// damage marks the store as dead after a fault that leaves the engine able to close.
 func (s *Store) damage(err error) {
 	if s.alive() == nil {
 		s.damaged.Store(true)

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -209,7 +207,7 @@ func (s *Store) tidy() error {
 // changed nothing. After a failed rename, deletion or sync of the directory, the files on disk are not known.
 func (s *Store) checkRewrite(err error) error {
 	if err != nil && s.alive() == nil && !errors.Is(err, errStopped) && !errors.Is(err, segment.ErrNotReplaced) {
-		s.die(err, true)
+		s.damage(err)
 	}
 	return err
 }
@@ -323,64 +321,4 @@ func (s *Store) segmentBytes() int64 {
 		return s.opts.SegmentBytes
 	}
 	return segment.DefaultBytes
-}
-
-// tidier is the goroutine that calls Store.tidy when records were deleted.
-type tidier struct {
-	work    chan struct{}
-	ended   chan struct{}
-	once    sync.Once
-	running sync.WaitGroup
-	one     sync.Mutex  // held by adoptAll
-	due     atomic.Bool // records were deleted since the last Reclaim
-	counted atomic.Bool // all records are counted; before that the garbage is not known
-}
-
-var errStopped = errors.New("store: closed")
-
-func (t *tidier) stopping() bool {
-	select {
-	case <-t.ended:
-		return true
-	default: // also taken if the goroutine was never started
-		return false
-	}
-}
-
-// start starts the goroutine, which runs until stop is called or the store dies.
-func (t *tidier) start(s *Store) {
-	t.work, t.ended = make(chan struct{}, 1), make(chan struct{})
-	t.running.Go(func() {
-		for {
-			select {
-			case <-t.work:
-			case <-t.ended:
-				return
-			case <-s.death.signal:
-				return
-			}
-			if !t.counted.Load() {
-				continue
-			}
-			if err := s.checkRewrite(s.tidy()); errors.Is(err, segment.ErrNotReplaced) && s.alive() == nil {
-				engineLogger{s}.Errorf("failed to free the space of deleted records: %v", err)
-			}
-		}
-	})
-}
-
-// wake makes the goroutine look for garbage.
-func (t *tidier) wake() {
-	select {
-	case t.work <- struct{}{}:
-	default: // the goroutine was woken already, or does not exist
-	}
-}
-
-// stop ends the goroutine and waits for it.
-func (t *tidier) stop() {
-	if t.ended != nil {
-		t.once.Do(func() { close(t.ended) })
-		t.running.Wait()
-	}
 }

@@ -2,9 +2,11 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -158,5 +160,49 @@ func TestRewrite_AFailedRenameEndsTheStore(t *testing.T) {
 		})
 		require.ErrorIs(t, rewrite(s), syscall.EIO, name)
 		require.ErrorIs(t, s.Close(), ErrDead, name)
+
+		fs.Inject(nil)
+		s = open(t, fs) // Close has released the lock
+		require.Len(t, scan(t, s.Records(Revision{Main: 30}, Revision{})), 1, name)
+		require.NoError(t, s.Close())
 	}
+}
+
+func TestTidy_TriesAgainAfterAFailure(t *testing.T) {
+	fs := disk.New()
+	s, err := Open(Options{FS: fs, Dir: testDir})
+	require.NoError(t, err)
+	defer s.Close()
+	b := s.NewBatch()
+	for main := int64(1); main <= 100; main++ {
+		put(t, s, main, strings.Repeat("x", 1000))
+		b.DeleteRecord(Revision{Main: main}, false, 1000)
+	}
+	require.NoError(t, s.Flush())
+	require.NoError(t, s.records.Seal())
+	require.NoError(t, b.Commit())
+	var failed atomic.Bool
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpCreate && segment.IsUnfinished(path) && !failed.Swap(true) {
+			return syscall.EMFILE
+		}
+		return nil
+	})
+	s.Counted()
+	require.Eventually(t, func() bool { return s.records.Bytes() < 5000 }, 30*time.Second, time.Millisecond)
+	require.True(t, failed.Load())
+}
+
+func TestClose_ReleasesTheLockIfItFindsDamage(t *testing.T) {
+	fs := disk.New()
+	s := open(t, fs)
+	put(t, s, 1, "value")
+	fs.Inject(func(_ disk.Op, path string) error {
+		if strings.HasSuffix(path, tableSuffix) {
+			s.damage(errors.New("a table is damaged"))
+		}
+		return nil
+	})
+	require.ErrorContains(t, s.Close(), "a table is damaged")
+	require.NoError(t, open(t, fs).Close())
 }

@@ -7,12 +7,12 @@ import (
 
 // stallGauge tracks how close the engine is to stalling writes.
 type stallGauge struct {
-	stalled   atomic.Bool  // a write is waiting for a flush
-	tight     atomic.Bool  // the last sample found that writes may stall soon
-	unsampled atomic.Int64 // bytes committed since the last sample began
-	running   atomic.Int32 // samples that have not ended
-	samplers  sync.WaitGroup
-	measuring sync.Mutex // keeps an older sample from overwriting a newer one
+	stalled   atomic.Bool    // a write is waiting for a flush
+	tight     atomic.Bool    // the last sample found that writes may stall soon
+	unsampled atomic.Int64   // bytes committed since the last sample began
+	running   atomic.Int32   // samples that have not ended
+	samplers  sync.WaitGroup // the goroutines of sample and flushAgain
+	measuring sync.Mutex     // keeps an older sample from overwriting a newer one
 }
 
 // near reports whether writes may stall soon. While a sample runs, that is unknown, and near returns true.
@@ -25,7 +25,24 @@ func (s *Store) MayStall() bool {
 	if g.tight.Load() && g.running.Load() == 0 && g.unsampled.Load() >= s.sampleBytes() {
 		s.sample()
 	}
-	return g.stalled.Load() || g.near() || s.records.Pending() > int64(memTableStop/2*s.opts.MemTableBytes)
+	return g.stalled.Load() || g.near() || s.manyPending()
+}
+
+// manyPending reports whether the records that are only in memory have reached half of their limit.
+func (s *Store) manyPending() bool {
+	return s.records.Pending() > int64(memTableStop/2*s.opts.MemTableBytes)
+}
+
+// flushAgain starts another flush if so many records were committed during the last one that MayStall holds. Otherwise it
+// would hold until the next commit. The engine calls flushAgain with its locks held, so that needs a goroutine.
+func (s *Store) flushAgain() {
+	if !s.manyPending() || !s.dirty.Load() || s.enter() != nil {
+		return
+	}
+	s.stall.samplers.Go(func() {
+		defer s.users.leave()
+		_ = s.flushIfDue() // after an error the store is dead
+	})
 }
 
 // sampleBytes returns the bytes of commits between two samples. A sample costs about ten microseconds.

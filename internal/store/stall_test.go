@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/internal/segment"
 	"etcd.alt/test/sim/disk"
 )
 
@@ -94,4 +95,26 @@ func TestMayStallEndsWithTheFlush(t *testing.T) {
 	}
 	require.NoError(t, s.Flush())
 	require.Eventually(t, func() bool { return !s.MayStall() }, time.Minute, 10*time.Millisecond)
+}
+
+// Many records are committed during a slow flush, and then no commit follows.
+func TestMayStall_EndsAfterABurstBesideASlowFlush(t *testing.T) {
+	var first atomic.Bool
+	entered, release := make(chan struct{}), make(chan struct{})
+	fs := errorfs.Wrap(disk.New(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if strings.HasSuffix(op.Path, segment.Suffix) && !first.Swap(true) {
+			close(entered)
+			<-release
+		}
+		return nil
+	}))
+	const memTable = 256 << 10
+	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: memTable, SampleTimeout: shortWait})
+	require.NoError(t, err)
+	defer s.Close()
+	put(t, s, 1, strings.Repeat("x", memTable))
+	<-entered
+	put(t, s, 2, strings.Repeat("x", 2*memTable))
+	close(release)
+	require.Eventually(t, func() bool { return !s.MayStall() }, 30*time.Second, time.Millisecond)
 }

@@ -33,7 +33,7 @@ type Store struct {
 	committing sync.RWMutex
 
 	dirty    atomic.Bool           // something was committed since the last flush was started
-	asked    atomic.Bool           // Store.committed has started a flush
+	asked    atomic.Bool           // flushIfDue has started a flush
 	needed   atomic.Uint64         // how many records the running flush needs on disk
 	flushes  atomic.Uint64         // the number of flushes that have ended
 	flushErr atomic.Pointer[error] // the result of the last flush
@@ -45,7 +45,7 @@ type Store struct {
 	}
 	failing sync.Once   // closes reader.failed
 	torn    string      // the manifest, if its end was damaged at Open
-	damaged atomic.Bool // the store died from reading a damaged file, so the engine can still be closed
+	damaged atomic.Bool // the store died from a damaged file or a failed rewrite of segments, so the engine can still be closed
 }
 
 // Open opens the store in o.Dir, or creates it. It checks the version of the format. The caller
@@ -170,17 +170,22 @@ func (s *Store) setFormat(version uint32) error {
 	return s.Flush()
 }
 
-// committed counts the bytes of a commit. It starts a flush when the records that are only in memory reach the size of
-// a memtable.
+// committed counts the bytes of a commit, and starts a flush if one is due.
 func (s *Store) committed(bytes int) error {
 	s.dirty.Store(true)
 	if s.stall.unsampled.Add(int64(bytes)) >= s.sampleBytes() {
 		s.sample()
 	}
+	return s.flushIfDue()
+}
+
+// flushIfDue starts one flush when the records that are only in memory reach the size of a memtable.
+func (s *Store) flushIfDue() error {
 	if s.records.Pending() < int64(s.opts.MemTableBytes) {
 		s.asked.Store(false)
 	} else if s.asked.CompareAndSwap(false, true) {
-		return s.StartFlush()
+		_, err := s.startFlush()
+		return err
 	}
 	return nil
 }
@@ -296,14 +301,11 @@ func (s *Store) Work() (w Work) {
 }
 
 // Close flushes and closes the store. All cursors must be closed first. If the store is dead, Close returns the reason,
-// and closes the files only if that reason is a damaged file. After a failed write, the engine may hold its locks
-// forever.
+// and closes the files only if that reason is a damaged file or a failed rewrite of segments. After a failed write of its own,
+// the engine may hold its locks forever.
 func (s *Store) Close() error {
-	if err := s.alive(); err != nil {
-		if s.damaged.CompareAndSwap(true, false) {
-			return errors.Join(err, s.abandon())
-		}
-		return err
+	if s.alive() != nil {
+		return s.closeDead()
 	}
 	s.tidying.stop()
 	var err error
@@ -311,7 +313,7 @@ func (s *Store) Close() error {
 		err = s.Flush()
 	}
 	if s.alive() != nil {
-		return err
+		return s.closeDead()
 	}
 	var failed error
 	if dead := s.await(func() { failed = s.closeFiles(!s.opts.ReadOnly) }); dead != nil {
@@ -319,6 +321,14 @@ func (s *Store) Close() error {
 	}
 	s.die(errors.New("closed"), false)
 	return errors.Join(err, failed)
+}
+
+// closeDead is Close for a dead store.
+func (s *Store) closeDead() error {
+	if s.damaged.CompareAndSwap(true, false) {
+		return errors.Join(s.alive(), s.abandon())
+	}
+	return s.alive()
 }
 
 // errStuck is returned by abandon if the engine has failed to write, so that closing it might block

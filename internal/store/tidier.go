@@ -1,0 +1,82 @@
+package store
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"etcd.alt/internal/segment"
+)
+
+// tidier is the goroutine that calls Store.tidy when records were deleted.
+type tidier struct {
+	work    chan struct{}
+	ended   chan struct{}
+	once    sync.Once
+	running sync.WaitGroup
+	one     sync.Mutex  // held by adoptAll
+	due     atomic.Bool // records were deleted since the last Reclaim
+	counted atomic.Bool // all records are counted; before that the garbage is not known
+}
+
+// The pause after a new segment could not be written. It doubles with each failure.
+const (
+	firstTidyPause   = time.Second
+	longestTidyPause = 10 * time.Minute
+)
+
+var errStopped = errors.New("store: closed")
+
+func (t *tidier) stopping() bool {
+	select {
+	case <-t.ended:
+		return true
+	default: // also taken if the goroutine was never started
+		return false
+	}
+}
+
+// start starts the goroutine, which runs until stop is called or the store dies.
+func (t *tidier) start(s *Store) {
+	t.work, t.ended = make(chan struct{}, 1), make(chan struct{})
+	t.running.Go(func() {
+		var retry <-chan time.Time
+		pause := firstTidyPause
+		for {
+			select {
+			case <-t.work:
+			case <-retry:
+			case <-t.ended:
+				return
+			case <-s.death.signal:
+				return
+			}
+			if !t.counted.Load() {
+				continue
+			}
+			if err := s.checkRewrite(s.tidy()); errors.Is(err, segment.ErrNotReplaced) && s.alive() == nil {
+				engineLogger{s}.Errorf("failed to free the space of deleted records: %v", err)
+				retry, pause = time.After(pause), min(2*pause, longestTidyPause)
+			} else {
+				retry, pause = nil, firstTidyPause
+			}
+		}
+	})
+}
+
+// wake makes the goroutine look for garbage.
+func (t *tidier) wake() {
+	select {
+	case t.work <- struct{}{}:
+	default: // the goroutine was woken already, or does not exist
+	}
+}
+
+// stop ends the goroutine and waits for it.
+func (t *tidier) stop() {
+	if t.ended != nil {
+		t.once.Do(func() { close(t.ended) })
+		t.running.Wait()
+	}
+}
