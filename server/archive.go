@@ -71,6 +71,13 @@ func (m *Member) archiveEntries(entries []*raftpb.Entry) {
 	}
 }
 
+// archiveInstalled tells the archive that a snapshot has replaced the state.
+func (m *Member) archiveInstalled(index uint64) {
+	if a := m.archive.Load(); a != nil {
+		a.Installed(index)
+	}
+}
+
 // archived returns the index of the newest entry in the archive.
 func (m *Member) archived() uint64 {
 	if a := m.archive.Load(); a != nil {

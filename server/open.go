@@ -92,6 +92,7 @@ func (m *Member) openState(ctx context.Context) error {
 		RoomToDefragment: m.roomBy((*space.Watch).AdmitDefragment),
 		AroundDefragment: m.defragment,
 		Applied:          m.archiveEntries,
+		Installed:        m.archiveInstalled,
 		Failed:           func(err error) { m.logger.Warn("failed to delete files of a snapshot", zap.Error(err)) },
 	}
 	if c.ArchiveDir == "" && !c.RepairCorruption { // both may need earlier entries

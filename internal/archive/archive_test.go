@@ -689,3 +689,31 @@ func TestTake_DoesNotCountTheLogOfTheStart(t *testing.T) {
 	w.Take(log[3:])
 	require.EqualValues(t, 3, w.Retained())
 }
+
+// The next entry may come hours after a snapshot of the leader, and may be the mistake that a restore has to undo.
+func TestArchive_MakesABaseAfterASnapshotWithoutFurtherEntries(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, uint64(len(h.log)))
+	due := func() bool {
+		require.NoError(t, w.Write())
+		return w.BaseDue()
+	}
+	restart := func() {
+		w.Close()
+		w = NewWriter(h.options(fs), nil, uint64(len(h.log)))
+	}
+	require.True(t, due(), "the first base")
+	h.base(fs)
+	require.False(t, due())
+
+	h.write()
+	w.Installed(uint64(len(h.log)))
+	require.True(t, due())
+	require.False(t, due(), "one base is enough")
+	restart()
+	require.True(t, due(), "the member has ended before the base was made")
+	h.base(fs)
+	restart()
+	require.False(t, due())
+	w.Close()
+}

@@ -97,7 +97,8 @@ func (w *Writer) resume() error {
 		if w.baseMade = a.bases[n-1].made; w.baseMade.After(w.o.Now()) { // the clock was ahead
 			w.baseMade = w.o.Now()
 		}
-		w.wantBase.Store(a.gap > a.bases[n-1].index)
+		w.covered = a.bases[n-1].index
+		w.wantBase.Store(a.gap > w.covered)
 	} else {
 		w.wantBase.Store(true)
 	}

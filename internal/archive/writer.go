@@ -60,7 +60,7 @@ const (
 	entryBytes = 200
 )
 
-// Writer writes the archive of a member. It has no goroutines. Take, Retained and Last may be called at any
+// Writer writes the archive of a member. It has no goroutines. Take, Installed, Retained and Last may be called at any
 // time. AddBase may run concurrently with Write.
 type Writer struct {
 	o     Options
@@ -69,6 +69,8 @@ type Writer struct {
 	// lateTo is the last index of the member's log at startup; see header.LateTo. It includes the entries
 	// after the applied index, because a crash may have set the state back.
 	lateTo uint64
+	// installed is the applied index at startup, or that of the last snapshot from another member.
+	installed atomic.Uint64
 
 	mu struct {
 		sync.Mutex
@@ -86,9 +88,10 @@ type Writer struct {
 	newest   *raftpb.Entry // the last entry in the archive; nil if it is unknown
 	pruned   time.Time     // when makeRoom last pruned
 	segment  vfs.File
-	written  int  // bytes of the segment
-	afterGap bool // entries are missing before next
-	since    int  // bytes of entries since the newest base was begun
+	written  int    // bytes of the segment
+	afterGap bool   // entries are missing before next
+	since    int    // bytes of entries since the newest base was begun
+	covered  uint64 // a base at this index or a later one exists, or is wanted
 	baseMade time.Time
 	looked   time.Time // when Write was last called
 
@@ -110,6 +113,7 @@ func NewWriter(o Options, log []*raftpb.Entry, applied uint64) *Writer {
 	}
 	w := &Writer{o: o, owner: ownership{fs: o.FS, dir: o.Dir, self: o.Owner, now: o.Now}, log: newChecksums(log), applied: applied}
 	w.owner.makeRoom = w.makeRoom
+	w.installed.Store(applied)
 	if len(log) > 0 {
 		w.lateTo = log[len(log)-1].GetIndex()
 	}
@@ -163,6 +167,9 @@ func (w *Writer) Take(entries []*raftpb.Entry) {
 	w.wait(entries, bytes)
 }
 
+// Installed is called when a snapshot has replaced the state. A base is then made, even if no further entry is applied.
+func (w *Writer) Installed(index uint64) { w.installed.Store(index) }
+
 // Last returns the index of the newest entry in the archive.
 func (w *Writer) Last() uint64 { return w.last.Load() }
 
@@ -191,6 +198,10 @@ func (w *Writer) Write() error {
 	}
 	if err == nil {
 		err = w.appendWaiting()
+	}
+	if index := w.installed.Load(); err == nil && index >= w.next && index > w.covered {
+		w.covered = index
+		w.wantBase.Store(true)
 	}
 	if err != nil && w.owner.confirm() == nil {
 		w.makeRoom()

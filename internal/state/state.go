@@ -32,6 +32,8 @@ type Options struct {
 	// Applied, if set, is called with entries when they are applied. They may be kept, and must not
 	// be changed.
 	Applied func([]*raftpb.Entry)
+	// Installed, if set, is called with the applied index after a snapshot has replaced the state.
+	Installed func(index uint64)
 	// OnLogins, if set, is called with new logins, after their publication and before any
 	// client gets an answer.
 	OnLogins func([]machine.Login)
@@ -212,6 +214,9 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 	s.Machine.Replace(loaded)
 	s.largest = machine.Largest{} // its result may keep the old state in memory
 	s.Watch.Replaced()
+	if s.options.Installed != nil {
+		s.options.Installed(a.Index)
+	}
 	s.Data.Retire(old, s.options.Failed)
 	return nil
 }
