@@ -24,7 +24,7 @@ const (
 	// hashRounds limits the attempts to get comparable hashes. Two hashes are not comparable if a
 	// compaction happened between them.
 	hashRounds = 3
-	// hashTries limits the comparisons after a compaction if a member does not answer.
+	// hashTries limits the tries of a comparison if a member does not answer.
 	hashTries = 3
 	// uncompacted is the time without a compaction after which all keys are hashed. Otherwise the
 	// hashes of compactions are compared, which cost nothing extra.
@@ -78,8 +78,7 @@ func (m *Member) routineCorruption() {
 		defer t.Stop()
 		compactions = t.C
 	}
-	var tries compactionTries
-	compared := time.Now() // when the hashes of a compaction, or of all keys, were compared last
+	schedule := hashSchedule{since: time.Now()}
 	for {
 		select {
 		case <-ctx.Done():
@@ -88,40 +87,37 @@ func (m *Member) routineCorruption() {
 			if m.service.Leads() {
 				m.checkHash(ctx, 0)
 			}
-		case <-compactions:
-			at := m.state.View().Keys.Compacted
-			switch {
-			case !m.service.Leads():
-				compared = time.Now() // another member compares
-			case tries.take(at):
-				if m.checkHash(ctx, at) {
-					tries.left = 0
-				}
-				compared = time.Now()
-			case time.Since(compared) > uncompacted:
-				m.checkHash(ctx, 0)
-				compared = time.Now()
+		case now := <-compactions:
+			at, due := schedule.take(now, m.state.View().Keys.Compacted, m.service.Leads())
+			if due && m.checkHash(ctx, at) {
+				schedule.left = 0
 			}
 		}
 	}
 }
 
-// compactionTries has the comparisons that are left for the newest compaction.
-type compactionTries struct {
-	revision int64
-	left     int
+// hashSchedule decides when hashes are compared: after each compaction, and after the time uncompacted without one.
+// That time also passes while the member follows. Otherwise daily changes of the leader would prevent all comparisons.
+type hashSchedule struct {
+	compacted int64     // the revision of the newest compaction; 0 for none
+	since     time.Time // when the last comparison became due
+	revision  int64     // the revision of that comparison; 0 for the newest one
+	left      int       // its remaining tries
 }
 
-// take uses one try of the compaction at a revision, 0 for none. It reports whether a try was left.
-func (t *compactionTries) take(revision int64) bool {
-	if revision != t.revision {
-		t.revision, t.left = revision, hashTries
+// take reports whether this member has to compare the hashes at a revision now. If so, it uses one try.
+func (s *hashSchedule) take(now time.Time, compacted int64, leads bool) (revision int64, due bool) {
+	switch {
+	case compacted != s.compacted:
+		*s = hashSchedule{compacted: compacted, since: now, revision: compacted, left: hashTries}
+	case leads && now.Sub(s.since) > uncompacted:
+		s.since, s.revision, s.left = now, 0, hashTries
 	}
-	if t.left == 0 {
-		return false
+	if !leads || s.left == 0 {
+		return 0, false
 	}
-	t.left--
-	return true
+	s.left--
+	return s.revision, true
 }
 
 // checkHash compares the hashes of all members at a revision, 0 for the newest, and raises the

@@ -136,14 +136,25 @@ func TestCorruptionCheck_TakesTheMajorityForRight(t *testing.T) {
 	}
 }
 
-func TestCompactionTries_BeginAnewWithEachCompaction(t *testing.T) {
-	var tries compactionTries
-	require.False(t, tries.take(0), "there was no compaction")
-	require.True(t, tries.take(5))
-	for range hashTries {
-		require.True(t, tries.take(9))
+func TestHashSchedule_FollowsCompactionsAndDays(t *testing.T) {
+	now := time.Now()
+	s := hashSchedule{since: now}
+	tries := func(after time.Duration, compacted int64, leads bool) (revisions []int64) {
+		now = now.Add(after)
+		for range 2 * hashTries {
+			if at, due := s.take(now, compacted, leads); due {
+				revisions = append(revisions, at)
+			}
+		}
+		return revisions
 	}
-	require.False(t, tries.take(9))
+	require.Empty(t, tries(time.Hour, 0, true), "there was no compaction")
+	require.Equal(t, []int64{5, 5, 5}, tries(time.Hour, 5, true))
+	require.Empty(t, tries(20*time.Hour, 9, false))
+	require.Equal(t, []int64{9, 9, 9}, tries(10*time.Hour, 9, true))
+	require.Empty(t, tries(20*time.Hour, 9, false))
+	require.Equal(t, []int64{0, 0, 0}, tries(time.Hour, 9, true), "a day has passed under two leaders")
+	require.Empty(t, tries(20*time.Hour, 9, true))
 }
 
 // The leader is corrupt, and only one other member can be compared with it.
