@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 )
@@ -72,4 +75,40 @@ func TestArchive_OfTwoMembersWithOneID(t *testing.T) {
 	require.Len(t, failed, 1)
 	require.Contains(t, failed[0].ContextMap()["error"], dir)
 	require.Contains(t, failed[0].ContextMap()["error"], fmt.Sprintf("is in use by another member with the same ID, process %d on", os.Getpid()))
+}
+
+// A member catches up with a snapshot, and no write follows.
+func TestArchive_HasTheStateOfAnInstalledSnapshot(t *testing.T) {
+	t.Parallel()
+	configs := steadyClusterOf(t, 3)
+	for _, c := range configs {
+		c.ArchiveDir = t.TempDir()
+	}
+	var cutOff atomic.Uint64
+	env := defaultEnvironment()
+	env.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
+		return func(all []*raftpb.Message) {
+			send(slices.DeleteFunc(slices.Clone(all), func(m *raftpb.Message) bool { return m.GetTo() == cutOff.Load() }))
+		}
+	}
+	members := startAllWith(t, configs, environments(len(configs), env))
+	i := leaderOf(t, members)
+	leader, away := members[i], members[(i+1)%3]
+	awaitBase := func(revision int64) {
+		require.Eventually(t, func() bool {
+			bases, err := filepath.Glob(filepath.Join(away.config.ArchiveDir, "*", fmt.Sprintf("base-*-%d-*.db", revision)))
+			return err == nil && len(bases) > 0
+		}, time.Minute, 10*time.Millisecond)
+	}
+	awaitBase(1)
+
+	cutOff.Store(away.state.Data.Identity.MemberID)
+	conn := dial(t, leader)
+	for range 90 { // more bytes than the log keeps
+		require.Eventually(t, func() bool { return put(t, conn, "a", 1<<20) == nil }, time.Minute, time.Millisecond)
+	}
+	ticks := leader.replica.Ticks()
+	require.Eventually(t, func() bool { return leader.replica.Ticks() > ticks+2 }, time.Minute, time.Millisecond) // ticks shorten the log
+	cutOff.Store(0)
+	awaitBase(leader.state.View().Keys.Revision)
 }

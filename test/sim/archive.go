@@ -81,6 +81,13 @@ func (h *host) openArchive() {
 	h.after(h.c.archiveDelay(0, time.Second), h.tickArchive)
 }
 
+// archiveInstalled tells the archive that a snapshot has replaced the state.
+func (h *host) archiveInstalled(index uint64) {
+	if h.archive != nil {
+		h.archive.Installed(index)
+	}
+}
+
 // archiveDelay is like Cluster.between, but draws from archiveRand.
 func (c *Cluster) archiveDelay(least, most time.Duration) time.Duration {
 	return least + time.Duration(c.archiveRand.Int64N(int64(most-least)))

@@ -119,8 +119,8 @@ func (h *host) start() {
 		hash:    h.hash,
 		inbox:   h.c.drawInbox(),
 		users:   h.announce,
-		applied: h.takeApplied,
-		leased:  func(changes []lease.Change) { h.keeper.Apply(changes, h.c.clock.now) },
+		applied: h.takeApplied, installed: h.archiveInstalled,
+		leased: func(changes []lease.Change) { h.keeper.Apply(changes, h.c.clock.now) },
 	}.open()
 	h.disk.Inject(nil)
 	if err != nil {

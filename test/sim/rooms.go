@@ -59,6 +59,8 @@ type opening struct {
 	users func(*auth.View)
 	// applied is called with applied entries; may be nil.
 	applied func([]*raftpb.Entry)
+	// installed is called after a snapshot has replaced the state; may be nil.
+	installed func(index uint64)
 	// hash runs the hash of a compaction beside the loop; may be nil.
 	hash func(step func() (more bool))
 	// inbox is the limit of the hub's inbox in bytes; 0 for the default.
@@ -77,6 +79,7 @@ func (o opening) open() (*rooms, error) {
 		},
 		CacheBytes: 1 << 10, Machine: machine.Options{MaxLearners: maxLearners, MinTTL: minTTL, OnAuthChange: o.users, Hash: o.hash},
 		Applied:        o.applied,
+		Installed:      o.installed,
 		OnLeaseChanges: o.leased, Watch: watch.Options{InboxBytes: o.inbox},
 	})
 	if err != nil {
