@@ -184,3 +184,11 @@ func TestWatchAuth_ChecksOnlyAffectedStreams(t *testing.T) {
 type disabling struct{ token.Provider }
 
 func (disabling) Disabled() {}
+
+// A repair of corruption replaces the state before the token provider exists.
+func TestUsers_AcceptASecondStateBeforeTheyHaveTokens(t *testing.T) {
+	u, repaired := NewUsers(), &auth.View{Disabled: 7}
+	u.OnAuthChange(&auth.View{})
+	u.OnAuthChange(repaired)
+	require.Same(t, repaired, u.now.Load())
+}

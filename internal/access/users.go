@@ -39,7 +39,7 @@ func NewUsers() *Users {
 // OnAuthChange is called with each new auth state before it is published.
 func (u *Users) OnAuthChange(v *auth.View) {
 	before := u.now.Swap(v)
-	if before != nil && before.Disabled != v.Disabled {
+	if before != nil && before.Disabled != v.Disabled && u.Tokens != nil { // a repair replaces the state before Tokens is set
 		u.Tokens.Disabled()
 	}
 	if !v.Enabled {
