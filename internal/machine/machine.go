@@ -26,7 +26,7 @@ type View struct {
 	Leases  *lease.View
 	Members *member.View
 	Auth    *auth.View
-	// OverQuota counts the writes that were applied although they exceeded the quota. It differs between members.
+	// OverQuota counts the writes and snapshots that were applied although they exceeded the quota. It differs between members.
 	OverQuota uint64
 }
 
@@ -157,6 +157,9 @@ func (m *Machine) Replace(l *Loaded) {
 		close(sweep.done)
 	}
 	m.sweeps, m.effects, m.results, m.judged = nil, Effects{}, nil, judged{} // they would keep the old state in memory
+	if m.View() != nil && m.over(1) {                                        // not for the state at the start
+		m.overQuota++
+	}
 	m.publish(l.applied)
 }
 

@@ -91,6 +91,12 @@ func (m *Machine) Sweep() (more bool, err error) {
 	return more, err
 }
 
+// Install does the same as State.Install. A sweep of the old state never ends, so its time is dropped.
+func (m *Machine) Install(snapshot *raftpb.SnapshotMetadata) error {
+	m.sweeping = time.Time{}
+	return m.State.Install(snapshot)
+}
+
 // applied has the counters of a Machine. One goroutine at a time adds to it.
 type applied struct {
 	ranges, puts, deletes, txns, putBytes atomic.Uint64
