@@ -88,7 +88,7 @@ func (m *Member) routineCorruption() {
 				m.checkHash(ctx, 0)
 			}
 		case now := <-compactions:
-			at, due := schedule.take(now, m.state.View().Keys.Compacted, m.service.Leads())
+			at, due := schedule.take(now, max(m.state.View().Keys.Compacted, 0), m.service.Leads())
 			if due && m.checkHash(ctx, at) {
 				schedule.left = 0
 			}
