@@ -53,6 +53,9 @@ const lookInterval = 250 * time.Millisecond
 // low.
 const flushLooks = 4
 
+// retryLooks is the number of measurements between two retries after the store has failed to free space.
+const retryLooks = int(time.Minute / lookInterval)
+
 // routineLook measures the free disk space. While space is low, it flushes the store regularly:
 // only after a flush can compactions free space and old log segments be deleted. It also checks the quota after writes beyond it.
 func (m *Member) routineLook() {
@@ -81,6 +84,9 @@ func (m *Member) routineLook() {
 				m.state.Data.Store().Reclaim()
 			}
 			wasLow = low
+			if looks%retryLooks == 0 {
+				m.state.Data.Store().RetryReclaim()
+			}
 		case <-m.replica.Done():
 			return
 		case <-m.stopTicks:

@@ -150,6 +150,13 @@ func (s *Store) Reclaim() {
 	}
 }
 
+// RetryReclaim repeats the work of Reclaim if a new segment could not be written. Call it regularly.
+func (s *Store) RetryReclaim() {
+	if s.tidying.failed.Swap(false) {
+		s.tidying.wake()
+	}
+}
+
 func (s *Store) littleSpace() bool { return s.opts.LittleSpace != nil && s.opts.LittleSpace() }
 
 // Counter counts records that are needed, so that the store finds the files with garbage. One goroutine uses it.

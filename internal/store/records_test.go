@@ -189,7 +189,10 @@ func TestTidy_TriesAgainAfterAFailure(t *testing.T) {
 		return nil
 	})
 	s.Counted()
-	require.Eventually(t, func() bool { return s.records.Bytes() < 5000 }, 30*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool {
+		s.RetryReclaim()
+		return s.records.Bytes() < 5000
+	}, 30*time.Second, time.Millisecond)
 	require.True(t, failed.Load())
 }
 

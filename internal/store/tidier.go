@@ -4,7 +4,6 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"etcd.alt/internal/segment"
 )
@@ -17,14 +16,9 @@ type tidier struct {
 	running sync.WaitGroup
 	one     sync.Mutex  // held by adoptAll
 	due     atomic.Bool // records were deleted since the last Reclaim
+	failed  atomic.Bool // a new segment could not be written since the last RetryReclaim
 	counted atomic.Bool // all records are counted; before that the garbage is not known
 }
-
-// The pause after a new segment could not be written. It doubles with each failure.
-const (
-	firstTidyPause   = time.Second
-	longestTidyPause = 10 * time.Minute
-)
 
 var errStopped = errors.New("store: closed")
 
@@ -41,12 +35,9 @@ func (t *tidier) stopping() bool {
 func (t *tidier) start(s *Store) {
 	t.work, t.ended = make(chan struct{}, 1), make(chan struct{})
 	t.running.Go(func() {
-		var retry <-chan time.Time
-		pause := firstTidyPause
 		for {
 			select {
 			case <-t.work:
-			case <-retry:
 			case <-t.ended:
 				return
 			case <-s.death.signal:
@@ -57,9 +48,7 @@ func (t *tidier) start(s *Store) {
 			}
 			if err := s.checkRewrite(s.tidy()); errors.Is(err, segment.ErrNotReplaced) && s.alive() == nil {
 				engineLogger{s}.Errorf("failed to free the space of deleted records: %v", err)
-				retry, pause = time.After(pause), min(2*pause, longestTidyPause)
-			} else {
-				retry, pause = nil, firstTidyPause
+				t.failed.Store(true)
 			}
 		}
 	})
