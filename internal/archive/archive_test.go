@@ -715,5 +715,16 @@ func TestArchive_MakesABaseAfterASnapshotWithoutFurtherEntries(t *testing.T) {
 	h.base(fs)
 	restart()
 	require.False(t, due())
+
+	for revision := h.machine.View().Keys.Revision; h.machine.View().Keys.Revision == revision; {
+		w.Take(h.write())
+	}
+	require.False(t, due(), "the entries continue the base")
+	restart()
+	require.False(t, due())
 	w.Close()
+	newest := h.machine.View().Keys.Revision
+	r, err := Replay(fs, "archive", Moment{Revision: newest}, "scratch", func(*store.Store, *machine.View) error { return nil })
+	require.NoError(t, err)
+	require.Equal(t, newest, r.Revision)
 }

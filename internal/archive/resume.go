@@ -98,7 +98,7 @@ func (w *Writer) resume() error {
 			w.baseMade = w.o.Now()
 		}
 		w.covered = a.bases[n-1].index
-		w.wantBase.Store(a.gap > w.covered)
+		w.wantBase.Store(a.gap > w.covered+1)
 	} else {
 		w.wantBase.Store(true)
 	}

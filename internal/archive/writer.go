@@ -199,14 +199,21 @@ func (w *Writer) Write() error {
 	if err == nil {
 		err = w.appendWaiting()
 	}
-	if index := w.installed.Load(); err == nil && index >= w.next && index > w.covered {
-		w.covered = index
-		w.wantBase.Store(true)
+	if index := w.installed.Load(); err == nil && index >= w.next {
+		w.cover(index)
 	}
 	if err != nil && w.owner.confirm() == nil {
 		w.makeRoom()
 	}
 	return err
+}
+
+// cover requests a base after a gap that ends with the entry index, unless one exists or is wanted.
+func (w *Writer) cover(index uint64) {
+	if index > w.covered {
+		w.covered = index
+		w.wantBase.Store(true)
+	}
 }
 
 func (w *Writer) appendWaiting() error {
@@ -268,7 +275,7 @@ func (w *Writer) appendRun(records []record) error {
 	if first > w.next {
 		w.o.Logger.Warn("the archive has a gap; states within it cannot be restored", zap.String("dir", w.o.Dir), zap.Uint64("from-index", w.next), zap.Uint64("to-index", first-1))
 		w.next, w.afterGap = first, true
-		w.wantBase.Store(true)
+		w.cover(first - 1)
 		w.endSegment()
 	}
 	for records = records[w.next-first:]; len(records) > 0; {
