@@ -40,7 +40,6 @@ func (p *signed) look() {
 	p.follow.contents = now
 	if len(failures) == 0 {
 		p.follow.seen, p.follow.complaint = seen, ""
-		p.warnIgnored(now)
 	} else {
 		p.follow.seen = [32]byte{} // the keys in use may match no earlier state of the files
 		if err := p.config.named(errors.Join(failures...)); err.Error() != p.follow.complaint {
@@ -49,7 +48,11 @@ func (p *signed) look() {
 		}
 	}
 	old, set := p.set.Load(), now.keySet()
-	if set.same(old) {
+	same := set.same(old)
+	if !same || len(failures) == 0 { // after a failure the files are read each second
+		p.warnIgnored(now)
+	}
+	if same {
 		return
 	}
 	set.keep(old)
