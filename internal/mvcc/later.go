@@ -3,9 +3,9 @@ package mvcc
 import (
 	"math"
 
-	"etcd.alt/api/errs"
 	"google.golang.org/protobuf/proto"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 )
 

@@ -25,7 +25,7 @@ type pair struct {
 // load reads the configured files at the start. An error names the option and the file.
 func (c *Config) load() (contents, error) {
 	start := contents{
-		pair:   pair{public: slices.Repeat([]publicFile{{cut: true}}, len(c.PublicKeys))},
+		pair:   pair{public: slices.Repeat([]publicFile{{cut: true}}, len(c.PublicKeys))}, // at the start, each file may be cut
 		others: make([]key, len(c.OtherSecrets)),
 	}
 	loaded, failures := c.reload(start)
