@@ -20,15 +20,15 @@ const maxJournalMessage = 128 << 10
 type journal struct {
 	zapcore.LevelEnabler
 	encoder zapcore.Encoder
-	conn    net.Conn
+	conn    zapcore.WriteSyncer // each write is one datagram
 }
 
-func openJournal(socket string, encoder zapcore.Encoder, level zapcore.LevelEnabler) (*journal, error) {
+func openJournal(socket string, encoder zapcore.Encoder, level zapcore.LevelEnabler) (zapcore.Core, error) {
 	conn, err := net.Dial("unixgram", socket)
 	if err != nil {
 		return nil, err
 	}
-	return &journal{level, encoder, conn}, nil
+	return queuedCore(zapcore.AddSync(conn), func(out zapcore.WriteSyncer) zapcore.Core { return &journal{level, encoder, out} }), nil
 }
 
 // With implements zapcore.Core.
@@ -56,11 +56,14 @@ func (j *journal) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	}
 	defer line.Free()
 	_, err = j.conn.Write(journalEntry(e.Level, line.Bytes()))
+	if e.Level > zapcore.ErrorLevel {
+		_ = j.Sync() // the process may end after this line
+	}
 	return err
 }
 
 // Sync implements zapcore.Core.
-func (j *journal) Sync() error { return nil }
+func (j *journal) Sync() error { return j.conn.Sync() }
 
 // journalEntry returns an entry in the journal's native protocol. The message has its
 // length before it, since it may have several lines.

@@ -18,7 +18,8 @@ const (
 	outputJournal = "systemd/journal"
 )
 
-// NewLogger builds the logger that c describes.
+// NewLogger builds the logger that c describes. If an output blocks, its lines are queued and then dropped. Call Sync before
+// the process ends.
 func NewLogger(c *Config) (*zap.Logger, error) {
 	level, err := zapcore.ParseLevel(c.LogLevel)
 	if err != nil {
@@ -42,9 +43,11 @@ func NewLogger(c *Config) (*zap.Logger, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--log-outputs: %w", err)
 		}
-		cores = append(cores, zapcore.NewCore(encoder.Clone(), sink, level))
+		cores = append(cores, queuedCore(sink, func(out zapcore.WriteSyncer) zapcore.Core { return zapcore.NewCore(encoder.Clone(), out, level) }))
 	}
-	return zap.New(zapcore.NewTee(cores...), zap.AddCaller(), zap.ErrorOutput(zapcore.Lock(os.Stderr))), nil
+	// zap syncs after each error of an output. The struct hides Sync, which would wait for a blocked stderr each time.
+	failures := zapcore.AddSync(struct{ io.Writer }{&logQueue{out: os.Stderr, direct: zap.NewNop()}})
+	return zap.New(zapcore.NewTee(cores...), zap.AddCaller(), zap.ErrorOutput(failures)), nil
 }
 
 // openOutput opens a file, or the standard output or error.

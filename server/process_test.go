@@ -3,8 +3,10 @@ package server
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -105,6 +107,35 @@ func TestMain_SignalToTheProcessAndToItsGroup(t *testing.T) {
 		end()
 	})
 	require.Contains(t, last, `"msg":"stopped"`)
+}
+
+func TestMain_ServesAndStopsWhileTheLogIsNotRead(t *testing.T) {
+	t.Parallel()
+	unread, full, err := os.Pipe()
+	require.NoError(t, err)
+	defer unread.Close()
+	defer full.Close()
+	require.NoError(t, full.SetWriteDeadline(time.Now().Add(time.Second)))
+	_, err = full.Write(make([]byte, 2<<20))
+	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	url := "http://" + member.FreeAddress(t)
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestProcess$")
+	cmd.Env = append(os.Environ(), processArgs+"=--data-dir="+t.TempDir()+" --listen-peer-urls=http://"+member.FreeAddress(t)+
+		" --listen-client-urls="+url+" --advertise-client-urls="+url)
+	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}, full
+	require.NoError(t, cmd.Start())
+	served := func(method, body string) bool {
+		res, err := http.Post(url+"/v3/kv/"+method, "application/json", strings.NewReader(body))
+		return err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK
+	}
+	require.Eventually(t, func() bool { return served("put", `{"key":"YQ=="}`) }, time.Minute, 10*time.Millisecond)
+	require.True(t, served("compaction", `{"revision":2,"physical":true}`), "the raft loop logs the end of a compaction")
+	require.True(t, served("put", `{"key":"YQ=="}`))
+	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, cmd.Wait())
 }
 
 func TestMain_RunsAMemberWithItsSettings(t *testing.T) {

@@ -30,6 +30,7 @@ func proxy(args []string) int {
 		fmt.Fprintf(os.Stderr, "etcd: %v\n", err)
 		return 1
 	}
+	defer logger.Sync()
 	ready := func(net.Addr) { server.NotifyReady(os.Environ(), logger) }
 	root.AddCommand(gateway.Command(logger, ready), grpcproxy.Command(proxyLogger, ready))
 	root.SetArgs(args)
