@@ -29,8 +29,8 @@
 // directory of its own. After a crash of the program, the next Start continues with all acknowledged
 // writes.
 //
-// After a failed write to the disk, or if the disk of the archive does not answer, the data directory may stay locked until the
-// program ends. Restart the program in that case.
+// Close may return an error while the data directory is still locked. If the disk of the archive hangs, the lock ends when that
+// disk answers. After a failed write to the data directory, the lock may stay until the program ends.
 //
 // # Several members
 //

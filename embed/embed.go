@@ -38,7 +38,7 @@ type Config struct {
 	// --listen-peer-urls. Their addresses are published unless --initial-advertise-peer-urls is
 	// given. They speak TLS if --peer-cert-file or --peer-auto-tls is given.
 	PeerListeners []net.Listener
-	// Logger receives the member's log. If it is nil, nothing is logged.
+	// Logger receives the member's log. If it is nil, nothing is logged. While it blocks, the member may stop serving.
 	Logger *zap.Logger
 }
 

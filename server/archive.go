@@ -107,21 +107,28 @@ func (m *Member) failedBases() uint64 {
 // archiveCloseTimeout limits the wait for the disk of the archive at a stop.
 const archiveCloseTimeout = 4 * drainTimeout
 
-// closeArchive closes the archive, if there is one. After an error the archive is still running, and may use the state.
-func (m *Member) closeArchive() error {
+// closeData closes the archive, if there is one, and then the state, which the archive uses.
+func (m *Member) closeData() error {
 	a := m.archive.Load()
 	if a == nil {
-		return nil
+		return m.state.Close()
 	}
-	closed := make(chan struct{})
+	return closeAfterArchive(m.config.ArchiveDir, a.Close, m.state.Close)
+}
+
+// closeAfterArchive calls closeArchive and then closeState. If closeArchive takes too long, it returns an error, and both
+// calls finish in the background.
+func closeAfterArchive(dir string, closeArchive func(), closeState func() error) error {
+	archived, closed := make(chan struct{}), make(chan error, 1)
 	go func() {
-		defer close(closed)
-		a.Close()
+		closeArchive()
+		close(archived)
+		closed <- closeState()
 	}()
 	select {
-	case <-closed:
-		return nil
+	case <-archived:
+		return <-closed
 	case <-time.After(archiveCloseTimeout):
-		return fmt.Errorf("--archive-dir %s has not answered for %v; the raft log keeps the entries that are not archived", m.config.ArchiveDir, archiveCloseTimeout)
+		return fmt.Errorf("--archive-dir %s has not answered for %v; the raft log keeps the entries that are not archived", dir, archiveCloseTimeout)
 	}
 }

@@ -108,7 +108,7 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	select {
 	case <-ctx.Done():
 		logger.Info("stopping")
-		if err := m.closeOrGiveUp(); err != nil {
+		if err := m.Close(); err != nil {
 			return err
 		}
 		logger.Info("stopped")
@@ -116,11 +116,11 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	case err := <-m.Failed():
 		if errors.Is(err, errRemoved) {
 			logger.Warn("the member has been permanently removed from the cluster", zap.Error(err))
-			return m.closeOrGiveUp()
+			return m.Close()
 		}
 		// This is logged before Close, which may block on the failed part.
 		logger.Error("stopping after an error", zap.Error(err))
-		return errors.Join(err, m.closeOrGiveUp())
+		return errors.Join(err, m.Close())
 	}
 }
 

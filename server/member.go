@@ -107,7 +107,7 @@ func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger
 		if why := context.Cause(ctx); why != nil && errors.Is(err, context.Canceled) {
 			err = why
 		}
-		ended := m.closeOrGiveUp()
+		ended := m.Close()
 		if errors.Is(err, errs.Stopped) {
 			// The replica has ended on its own: return the cause. Close has returned that cause, unless the
 			// member was removed.

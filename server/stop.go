@@ -36,18 +36,17 @@ func (m *Member) ended() error {
 
 // Close waits up to drainTimeout for running requests, and stops the member, in the reverse order of Start. It
 // returns all errors. Acknowledged writes are on disk in any case. Further calls return the same result.
+//
+// If the member has failed, or a file outside the data directory does not answer, Close gives up with an error. The blocked
+// part is closed when it continues.
 func (m *Member) Close() error {
-	m.closing.Do(func() { m.closed = m.close() })
+	m.closing.Do(func() { m.closed = awaitClose(m.close, m.broken) })
 	return m.closed
 }
 
 // failedCloseTimeout limits the close of a member that has failed. The failed storage engine may hold its locks
 // forever. Giving up loses no data, because the raft log has all writes.
 const failedCloseTimeout = 2 * drainTimeout
-
-// closeOrGiveUp calls Close. If the member has failed or fails meanwhile, it waits for failedCloseTimeout at most. Then
-// it returns an error, and Close is left running.
-func (m *Member) closeOrGiveUp() error { return awaitClose(m.Close, m.broken) }
 
 // awaitClose runs shut on a goroutine, and returns its result. Once broken is closed, it waits for failedCloseTimeout.
 func awaitClose(shut func() error, broken <-chan struct{}) error {
@@ -117,8 +116,6 @@ func (m *Member) close() error {
 	if m.peerPort != nil {
 		m.peerPort.wait()
 	}
-	stuck := m.closeArchive()
-	note(stuck)
 	if m.service != nil {
 		m.service.Close()
 	}
@@ -126,15 +123,28 @@ func (m *Member) close() error {
 		m.passwords.Close()
 	}
 	if m.audit != nil {
-		note(m.audit.Close())
+		note(closeWithin(drainTimeout, "--audit-log", m.audit.Close))
 	}
 	if m.users != nil && m.users.Tokens != nil {
-		m.users.Tokens.Close()
+		note(closeWithin(drainTimeout, "a key file of --auth-token", func() error { m.users.Tokens.Close(); return nil }))
 	}
-	if m.state != nil && stuck == nil {
-		note(m.state.Close())
+	if m.state != nil {
+		note(m.closeData())
 	}
 	return errors.Join(errs...)
+}
+
+// closeWithin runs shut on a goroutine, and returns its result. After the timeout it returns an error with the name, and
+// leaves the goroutine running. It is for files on other file systems, which may hang.
+func closeWithin(timeout time.Duration, name string, shut func() error) error {
+	closed := make(chan error, 1)
+	go func() { closed <- shut() }()
+	select {
+	case err := <-closed:
+		return err
+	case <-time.After(timeout):
+		return fmt.Errorf("%s has not answered for %v", name, timeout)
+	}
 }
 
 // giveAway transfers leadership if this member leads and there is another voter. It waits for

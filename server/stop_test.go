@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,6 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"go.uber.org/zap/zaptest/observer"
 
 	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
@@ -107,6 +111,44 @@ func TestAwaitClose_WaitsWithoutLimitUntilTheMemberFails(t *testing.T) {
 		require.ErrorContains(t, awaitClose(func() error { <-stuck; return nil }, m.broken), "did not close")
 		require.Equal(t, time.Hour+failedCloseTimeout, time.Since(began))
 	})
+}
+
+func TestCloseAfterArchive_ClosesTheStateWhenTheArchiveAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		answer := make(chan struct{})
+		var closed atomic.Bool
+		err := closeAfterArchive("dir", func() { <-answer }, func() error { closed.Store(true); return nil })
+		require.ErrorContains(t, err, "--archive-dir dir has not answered")
+		require.False(t, closed.Load(), "the archive still uses the state")
+		close(answer)
+		synctest.Wait()
+		require.True(t, closed.Load())
+
+		slow := func() error { time.Sleep(time.Hour); return io.ErrShortWrite }
+		require.ErrorIs(t, closeAfterArchive("dir", func() {}, slow), io.ErrShortWrite, "the state has no timeout")
+	})
+}
+
+// A logger that blocks the writer of the audit log stands for a file system that hangs.
+func TestClose_UnlocksTheDataBesideABlockedAuditLog(t *testing.T) {
+	t.Parallel() // the test mostly waits
+	c, dir := testConfig(t), t.TempDir()
+	c.AuditLog = filepath.Join(dir, "audit")
+	blocked := make(chan struct{})
+	core, _ := observer.New(zap.ErrorLevel)
+	m, err := Start(t.Context(), c, zap.New(core, zap.Hooks(func(e zapcore.Entry) error {
+		if e.Message == "failed to write the audit log" {
+			close(blocked)
+			<-t.Context().Done()
+		}
+		return nil
+	})))
+	require.NoError(t, err)
+	require.NoError(t, os.Rename(dir, dir+".moved"))
+	<-blocked
+	require.ErrorContains(t, m.Close(), "--audit-log has not answered")
+	c.AuditLog = ""
+	putKeys(t, start(t, c), "a")
 }
 
 func TestStopCopies_FailsABackupButNotTheMember(t *testing.T) {
