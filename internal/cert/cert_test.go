@@ -13,7 +13,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"testing"
 	"time"
 
@@ -212,12 +211,10 @@ func TestReload_UnchangedFilesAreNotRead(t *testing.T) {
 	}
 	server, err := NewServer(ServerOptions{Files: files})
 	require.NoError(t, err)
-	before := runtime.NumGoroutine()
 	one, _ := server.files.now()
 	two, _ := server.files.now()
 	require.Same(t, one, two)
 	require.Same(t, server.inForce(), server.inForce(), "sessions can be resumed")
-	require.LessOrEqual(t, runtime.NumGoroutine(), before, "a look starts none; those of earlier tests may end")
 	perLook := testing.AllocsPerRun(100, func() { server.files.now() })
 	require.Less(t, perLook, 20.0)
 }

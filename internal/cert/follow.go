@@ -1,7 +1,7 @@
 package cert
 
 import (
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -10,21 +10,32 @@ import (
 // rereadAfter is how long an unchanged stamp is trusted. "cp -p" keeps the stamp if the new file has the time and the size of the old one.
 const rereadAfter = time.Minute
 
+// checkTimeout limits the wait for a check of the files. Their file system may hang.
+const checkTimeout = 5 * time.Second
+
+// loaded is a state of the valid contents.
+type loaded struct {
+	good       *material
+	generation int // changes with good
+}
+
 // follower has the last valid contents of the files.
 type follower struct {
 	files  Files
 	made   *SelfSigned // generates the certificate; nil if it was configured
 	logger *zap.Logger
 
-	mu struct {
-		sync.Mutex
-		good       *material
-		generation int       // changes with good
-		seen       stamp     // the stamp of the files at the last reading
-		settled    bool      // a later change will have a later modification time
-		readAt     time.Time // the time of the last reading
-		complaint  string
-		warned     bool // the expiry of the CRL was logged in this generation
+	last     atomic.Pointer[loaded]    // the result of the last check
+	deadline atomic.Pointer[time.Time] // of the running check; nil if there is none
+
+	lock chan struct{} // guards mu; it has an element while a check runs
+	mu   struct {
+		loaded
+		seen      stamp     // the stamp of the files at the last reading
+		settled   bool      // a later change will have a later modification time
+		readAt    time.Time // the time of the last reading
+		complaint string
+		warned    bool // the expiry of the CRL was logged in this generation
 	}
 }
 
@@ -33,7 +44,7 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 	if logger == nil {
 		logger = zap.NewNop()
 	}
-	f := &follower{files: files.withDefaults(), made: made, logger: logger}
+	f := &follower{files: files.withDefaults(), made: made, logger: logger, lock: make(chan struct{}, 1)}
 	if made != nil {
 		f.files.Cert, f.files.Key = made.paths()
 		if err := made.ensure(time.Now()); err != nil {
@@ -49,6 +60,7 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 		return nil, err
 	}
 	f.mu.good, f.mu.seen, f.mu.settled, f.mu.readAt = good, seen, !seen.fresh(now), now
+	f.last.Store(new(f.mu.loaded))
 	f.warnStale(now)
 	return f, nil
 }
@@ -65,10 +77,54 @@ func (f *follower) warnStale(now time.Time) {
 
 // now returns the present contents of the files, after checking for changes. generation changes
 // with the contents. The check runs under the lock, so concurrent handshakes wait for each other:
-// for one stat per file, and for any reload.
+// for one stat per file, and for any reload. While a check takes longer than checkTimeout, now returns the previous contents.
 func (f *follower) now() (m *material, generation int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	if f.acquire() {
+		f.awaitCheck()
+	}
+	last := f.last.Load()
+	return last.good, last.generation
+}
+
+// acquire takes the lock. It returns false if the running check has passed its deadline.
+func (f *follower) acquire() bool {
+	for {
+		wait := checkTimeout
+		running := f.deadline.Load()
+		if running != nil {
+			wait = time.Until(*running)
+		}
+		select {
+		case f.lock <- struct{}{}:
+			return true
+		case <-time.After(wait):
+			if running != nil && running == f.deadline.Load() {
+				return false
+			}
+		}
+	}
+}
+
+// awaitCheck runs check on a goroutine, which releases the lock. After checkTimeout it leaves that goroutine running.
+func (f *follower) awaitCheck() {
+	f.deadline.Store(new(time.Now().Add(checkTimeout)))
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f.check()
+		f.last.Store(new(f.mu.loaded))
+		f.deadline.Store(nil)
+		<-f.lock
+	}()
+	select {
+	case <-done:
+	case <-time.After(checkTimeout):
+		f.logger.Error("timed out reading TLS files; keeping the previous ones", zap.Strings("files", f.files.paths()))
+	}
+}
+
+// check reloads the files if they have changed. The caller holds the lock.
+func (f *follower) check() {
 	now := time.Now()
 	defer f.warnStale(now) // after any reload
 	if f.made != nil && f.mu.good.pair.Leaf.NotAfter.Before(now) {
@@ -78,7 +134,7 @@ func (f *follower) now() (m *material, generation int) {
 	}
 	seen := f.files.look()
 	if f.mu.settled && seen.same(&f.mu.seen) && now.Sub(f.mu.readAt) < rereadAfter {
-		return f.mu.good, f.mu.generation
+		return
 	}
 	m, err := f.files.load(*f.mu.good)
 	changed := !seen.same(&f.mu.seen)
@@ -97,7 +153,6 @@ func (f *follower) now() (m *material, generation int) {
 	case reloaded || changed:
 		f.mu.complaint = ""
 	}
-	return f.mu.good, f.mu.generation
 }
 
 // complain logs an error unless it repeats the previous one. The caller holds the lock.

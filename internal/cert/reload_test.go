@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 )
 
@@ -226,4 +227,36 @@ func TestReload_FindsAChangeWithTheSameTimeAndSize(t *testing.T) {
 	f.mu.readAt = f.mu.readAt.Add(-rereadAfter)
 	_, generation := f.now()
 	require.Equal(t, 1, generation)
+}
+
+// A logger that blocks during a reload stands for a file system that hangs. synctest also checks that no goroutine is left.
+func TestFollower_UsesThePreviousFilesWhileACheckHangs(t *testing.T) {
+	files, other := newAuthority(t, "ca").issue("server"), newAuthority(t, "other").issue("server")
+	synctest.Test(t, func(t *testing.T) {
+		answer := make(chan struct{})
+		core, logs := observer.New(zap.InfoLevel)
+		f, err := follow(files, nil, zap.New(core, zap.Hooks(func(e zapcore.Entry) error {
+			if e.Message == "reloaded TLS files" {
+				<-answer
+			}
+			return nil
+		})))
+		require.NoError(t, err)
+		require.NoError(t, os.Rename(other.CA, files.CA))
+		began := time.Now()
+		go f.now()
+		synctest.Wait()
+		for range 10 {
+			_, generation := f.now()
+			require.Zero(t, generation)
+		}
+		require.Equal(t, checkTimeout, time.Since(began), "later handshakes do not wait")
+
+		synctest.Wait()
+		close(answer)
+		synctest.Wait()
+		require.Equal(t, 1, logs.FilterMessageSnippet("timed out").Len())
+		_, generation := f.now()
+		require.Equal(t, 1, generation)
+	})
 }
