@@ -41,8 +41,10 @@ its status. If the lock is lost, the command gets SIGTERM.`,
 		}
 		// runLocked forwards these signals to the command. Until the command starts, a signal only cancels the context.
 		signals := make(chan os.Signal, 8)
-		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-		defer signal.Stop(signals)
+		if len(args) > 1 { // otherwise a second signal must end the process
+			signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+			defer signal.Stop(signals)
+		}
 		return t.inSession(cmd.Context(), *ttl, errSessionExpired, func(ctx context.Context, s *concurrency.Session) error {
 			m := concurrency.NewMutex(s, args[0])
 			if err := m.Lock(ctx); err != nil {

@@ -12,6 +12,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/api/mvccpb"
 )
 
 // toolArgs has the arguments of an etcdctl that is a process of its own.
@@ -101,7 +105,36 @@ func TestSignal_EndsTheWaitForAMemberWithoutAnError(t *testing.T) {
 // A command may be blocked, for example by a full pipe, and not react to the first signal. The second signal
 // ends it.
 func TestSignal_TheSecondOneEndsTheProcess(t *testing.T) {
-	cmd := process("--debug version")
+	blockedUntilKilled(t, process("--debug version"), func() {})
+}
+
+// A blocked command would renew the lease of its lock for ever.
+func TestSignal_TheSecondOneEndsALock(t *testing.T) {
+	l, asked := listen(t), make(chan struct{}, 1)
+	key := &etcdserverpb.RangeResponse{Header: header(2), Kvs: []*mvccpb.KeyValue{{Key: []byte("l/1"), CreateRevision: 2}}}
+	fakeMember(t, func(method string) (proto.Message, error) {
+		switch method {
+		case "LeaseGrant":
+			return &etcdserverpb.LeaseGrantResponse{Header: header(1), ID: 1, TTL: 600}, nil
+		case "Txn":
+			oldest := &etcdserverpb.ResponseOp{Response: &etcdserverpb.ResponseOp_ResponseRange{ResponseRange: key}}
+			return &etcdserverpb.TxnResponse{Header: header(2), Succeeded: true, Responses: []*etcdserverpb.ResponseOp{{}, oldest}}, nil
+		case "Range":
+			asked <- struct{}{}
+			return key, nil
+		}
+		<-t.Context().Done()
+		return nil, t.Context().Err()
+	}, l)
+	blockedUntilKilled(t, process("--debug --dial-timeout 1m --command-timeout 1m lock l --endpoints "+l.Addr().String()), func() {
+		<-asked
+		time.Sleep(time.Second) // the command begins to print the key
+	})
+}
+
+// blockedUntilKilled starts a process with a full pipe as stdout. After await has returned, it sends signals until one kills the process.
+func blockedUntilKilled(t *testing.T, cmd *exec.Cmd, await func()) {
+	t.Helper()
 	unread, full, err := os.Pipe()
 	require.NoError(t, err)
 	defer unread.Close()
@@ -122,6 +155,7 @@ func TestSignal_TheSecondOneEndsTheProcess(t *testing.T) {
 	_, err = settings.Read(make([]byte, 1))
 	require.NoError(t, err)
 	done := ended(t, cmd)
+	await()
 	for open := true; open; { // signals count as one until the process looks at them
 		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended
 		select {
