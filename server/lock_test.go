@@ -240,22 +240,43 @@ func TestLock_LeavesTheQueueWhenTheQuorumIsBack(t *testing.T) {
 	conn := dial(t, members[0])
 	_, err := invoke[lockpb.LockResponse](t, conn, "/v3lockpb.Lock/Lock", &lockpb.LockRequest{Name: []byte("l"), Lease: grant(t, conn, 3600)})
 	require.NoError(t, err)
-	queued := func(n int64) func() bool {
-		return func() bool {
-			r, err := call[etcdserverpb.RangeResponse](t, conn, "KV/Range", &etcdserverpb.RangeRequest{Key: []byte("l/"), RangeEnd: []byte("l0")})
-			return err == nil && r.Count == n
-		}
-	}
 	waiter, failed := &lockpb.LockRequest{Name: []byte("l"), Lease: grant(t, conn, 3600)}, make(chan error, 1)
 	go func() {
 		failed <- conn.Invoke(metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true"), "/v3lockpb.Lock/Lock", waiter, &lockpb.LockResponse{})
 	}()
-	require.Eventually(t, queued(2), time.Minute, 10*time.Millisecond)
+	require.Eventually(t, lockHasKeys(t, conn, 2), time.Minute, 10*time.Millisecond)
 
 	require.NoError(t, members[1].Close())
 	require.Equal(t, codes.Unavailable, status.Code(<-failed))
 	// Proposals end in order, so the first deletion has timed out when this write has.
 	require.Equal(t, codes.Unavailable, status.Code(put(t, conn, "k", 1)))
 	start(t, configs[1])
-	require.Eventually(t, queued(1), time.Minute, 10*time.Millisecond)
+	require.Eventually(t, lockHasKeys(t, conn, 1), time.Minute, 10*time.Millisecond)
+}
+
+// lockHasKeys returns a condition: the lock "l" has n keys.
+func lockHasKeys(t *testing.T, conn *grpc.ClientConn, n int64) func() bool {
+	return func() bool {
+		r, err := call[etcdserverpb.RangeResponse](t, conn, "KV/Range", &etcdserverpb.RangeRequest{Key: []byte("l/"), RangeEnd: []byte("l0")})
+		return err == nil && r.Count == n
+	}
+}
+
+func TestLock_LeavesTheQueueAfterTheAlarmCorrupt(t *testing.T) {
+	t.Parallel()
+	m := start(t, testConfig(t))
+	conn := dial(t, m)
+	_, err := invoke[lockpb.LockResponse](t, conn, "/v3lockpb.Lock/Lock", &lockpb.LockRequest{Name: []byte("l"), Lease: grant(t, conn, 3600)})
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go conn.Invoke(ctx, "/v3lockpb.Lock/Lock", &lockpb.LockRequest{Name: []byte("l"), Lease: grant(t, conn, 3600)}, &lockpb.LockResponse{})
+	require.Eventually(t, lockHasKeys(t, conn, 2), time.Minute, 10*time.Millisecond)
+
+	require.NoError(t, m.raiseCorrupt(t.Context(), 1))
+	before := m.state.View().Applied
+	cancel()
+	require.Eventually(t, func() bool { return m.state.View().Applied > before }, time.Minute, time.Millisecond, "the deletion is refused")
+	alarms(t, conn, &etcdserverpb.AlarmRequest{Action: etcdserverpb.AlarmRequest_DEACTIVATE, MemberID: 1, Alarm: etcdserverpb.AlarmType_CORRUPT})
+	require.Eventually(t, lockHasKeys(t, conn, 1), time.Minute, 10*time.Millisecond)
 }

@@ -49,6 +49,9 @@ func (k leavingKV) routineRepeat(r *etcdserverpb.TxnRequest) {
 		if k.s.c.Peers.Mixed() {
 			return
 		}
+		if k.s.c.Machine.View().Members.Alarmed(etcdserverpb.AlarmType_CORRUPT) {
+			continue // the entry would be refused
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 		_, err := k.localKV.Txn(ctx, r)
 		cancel()
@@ -58,7 +61,9 @@ func (k leavingKV) routineRepeat(r *etcdserverpb.TxnRequest) {
 	}
 }
 
-// transient reports whether a request has failed for lack of a leader or of a quorum, or because this member lags.
+// transient reports whether a request has failed for lack of a leader or of a quorum, because this member lags, or
+// because of the alarm CORRUPT.
 func transient(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errs.TooManyRequests) || err != nil && status.Code(toStatus(err)) == codes.Unavailable
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errs.TooManyRequests) || errors.Is(err, errs.Corrupt) ||
+		err != nil && status.Code(toStatus(err)) == codes.Unavailable
 }
