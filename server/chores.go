@@ -53,6 +53,9 @@ const lookInterval = 250 * time.Millisecond
 // low.
 const flushLooks = 4
 
+// quotaLooks is the number of measurements between two retries of the alarm NOSPACE.
+const quotaLooks = 8
+
 // retryLooks is the number of measurements between two retries after the store has failed to free space.
 const retryLooks = int(time.Minute / lookInterval)
 
@@ -71,6 +74,8 @@ func (m *Member) routineLook() {
 			if n := m.state.View().OverQuota; n != overQuota {
 				overQuota = n
 				m.service.CheckQuota()
+			} else if looks%quotaLooks == 0 {
+				m.service.RetryQuota()
 			}
 			if s := m.state.Data.Store(); m.space.Low() && looks%flushLooks == 0 && !s.MayStall() {
 				if err := s.StartFlush(); err != nil && !errors.Is(err, store.ErrReplaced) {

@@ -131,7 +131,7 @@ func (m *Member) checkHash(ctx context.Context, revision int64) bool {
 		m.logger.Warn("failed to check hashes of members", zap.Int64("revision", revision), zap.Error(err))
 		return errors.Is(err, errs.Compacted) // a later compaction will be compared instead
 	}
-	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
+	raising, cancel := context.WithTimeout(ctx, hashTimeout)
 	defer cancel()
 	self := m.state.Data.Identity.MemberID
 	ids := suspects(self, own.Hash, others)
@@ -139,9 +139,9 @@ func (m *Member) checkHash(ctx context.Context, revision int64) bool {
 		ids = slices.Insert(ids, 0, self) // so that no member is repaired with this member's state
 	}
 	for _, id := range ids {
-		err := m.raiseCorrupt(ctx, id)
-		for err != nil && !errors.Is(err, errs.Stopped) && pause(ctx) { // in a tie, one alarm alone may accuse the healthy member
-			err = m.raiseCorrupt(ctx, id)
+		err := m.retryCorrupt(raising, id)
+		if errors.Is(err, errMembersChanged) {
+			return m.checkHash(ctx, revision)
 		}
 		if err != nil {
 			m.logger.Error("failed to raise the alarm CORRUPT", zap.String("member-id", hex(id)), zap.Error(err))
@@ -212,6 +212,27 @@ func undecided(own uint32, others []otherHash) bool {
 		}
 	}
 	return false
+}
+
+// errMembersChanged means that a suspected member may have been repaired or removed.
+var errMembersChanged = errors.New("members or alarms have changed")
+
+// retryCorrupt calls raiseCorrupt until it succeeds or ctx ends: in a tie, one alarm alone may accuse the healthy member.
+// If members or alarms change meanwhile, and the alarm is not raised, it returns errMembersChanged.
+func (m *Member) retryCorrupt(ctx context.Context, id uint64) error {
+	before := m.state.View().Members
+	err := m.raiseCorrupt(ctx, id)
+	for err != nil && !errors.Is(err, errs.Stopped) && pause(ctx) {
+		var now *member.View
+		switch now, err = m.service.CurrentMembers(ctx); {
+		case err != nil:
+		case now == before:
+			err = m.raiseCorrupt(ctx, id)
+		case !slices.Contains(now.Alarms, member.Alarm{MemberID: id, Type: etcdserverpb.AlarmType_CORRUPT}):
+			return errMembersChanged
+		}
+	}
+	return err
 }
 
 // raiseCorrupt raises the alarm CORRUPT for a member, unless it is already raised.

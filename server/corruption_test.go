@@ -180,12 +180,17 @@ func losing(n int, lost func(*raftpb.Message) bool) []environment {
 	return environments(n, env)
 }
 
+// losingProposal returns the environments of n members that lose one forwarded proposal whenever lose is set.
+func losingProposal(n int, lose *atomic.Bool) []environment {
+	return losing(n, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgProp && lose.Swap(false) })
+}
+
 // A member loses its leadership during a check with a tie, and the proposal of an alarm is lost. If only the healthy
 // member had the alarm, it would be repaired with the corrupt state.
 func TestCorruptionCheck_RepeatsALostAlarm(t *testing.T) {
 	t.Parallel() // the test mostly waits
 	var lose atomic.Bool
-	members := startAllWith(t, clusterOf(t, 2), losing(2, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgProp && lose.Swap(false) }))
+	members := startAllWith(t, clusterOf(t, 2), losingProposal(2, &lose))
 	deposed := members[1-leaderOf(t, members)]
 	tamper(t, deposed, putKeys(t, deposed, "a"))
 	lose.Store(true)
@@ -196,13 +201,21 @@ func TestCorruptionCheck_RepeatsALostAlarm(t *testing.T) {
 // The corrupt member is removed after the check has got its hash. An alarm would stop the writes of a healthy cluster.
 func TestCorruptionCheck_IsRepeatedIfTheMembersChange(t *testing.T) {
 	t.Parallel()
+	for _, lost := range []raftpb.MessageType{raftpb.MsgReadIndex, raftpb.MsgProp} {
+		t.Run(lost.String(), func(t *testing.T) { removeDuringCheck(t, lost) })
+	}
+}
+
+// removeDuringCheck removes a corrupt member while a check of the hashes loses messages of one kind.
+func removeDuringCheck(t *testing.T, kind raftpb.MessageType) {
+	t.Parallel()
 	configs := steadyClusterOf(t, 3)
 	for _, c := range configs {
 		c.StrictReconfigCheck = false // the check would delay the test
 	}
 	var hold, held atomic.Bool
 	members := startAllWith(t, configs, losing(3, func(m *raftpb.Message) bool {
-		lost := m.GetType() == raftpb.MsgReadIndex && hold.Load()
+		lost := m.GetType() == kind && hold.Load()
 		held.CompareAndSwap(false, lost)
 		return lost
 	}))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -117,6 +118,22 @@ func TestQuota_OfAMemberWithoutClients(t *testing.T) {
 	}
 	require.Equal(t, members[1].state.Data.Identity.MemberID, raised(t, conn)[0].MemberID)
 	require.ErrorContains(t, put(t, conn, "k", 1), noSpace)
+}
+
+func TestQuota_RepeatsALostAlarm(t *testing.T) {
+	t.Parallel() // the test mostly waits
+	var lose atomic.Bool
+	configs := clusterOf(t, 2)
+	configs[1].QuotaBytes = 1 << 20
+	members := startAllWith(t, configs, losingProposal(2, &lose))
+	require.Eventually(t, func() bool {
+		members[1].giveAway()
+		return members[0].service.Leads()
+	}, time.Minute, time.Millisecond)
+	conn := dial(t, members[0])
+	lose.Store(true)
+	require.NoError(t, put(t, conn, "k", 1200<<10))
+	require.Equal(t, members[1].state.Data.Identity.MemberID, raised(t, conn)[0].MemberID)
 }
 
 func TestQuota_TheAlarmPrecedesTheError(t *testing.T) {

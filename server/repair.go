@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/archive"
 	"etcd.alt/internal/datadir"
@@ -155,11 +156,24 @@ func (m *Member) confirmRepair(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
 	defer cancel()
-	if err := m.proposeAlarm(ctx, etcdserverpb.AlarmRequest_DEACTIVATE, member.Alarm{MemberID: self, Type: etcdserverpb.AlarmType_CORRUPT}); err != nil {
+	if err := m.disarm(ctx, member.Alarm{MemberID: self, Type: etcdserverpb.AlarmType_CORRUPT}); err != nil {
 		return fmt.Errorf("--repair-corruption: disarm the alarm CORRUPT: %w", err)
 	}
 	m.logger.Info("the state of this member was repaired; the alarm CORRUPT is disarmed for it", zap.String("member-id", hex(self)), zap.Int64("revision", own.Revision))
 	return nil
+}
+
+// disarm removes an alarm. It repeats a failed proposal until ctx ends.
+func (m *Member) disarm(ctx context.Context, alarm member.Alarm) error {
+	for {
+		err := m.proposeAlarm(ctx, etcdserverpb.AlarmRequest_DEACTIVATE, alarm)
+		if err == nil || errors.Is(err, errs.Stopped) || !pause(ctx) {
+			return err
+		}
+		if !slices.Contains(m.state.View().Members.Alarms, alarm) {
+			return nil // the proposal was applied after its timeout
+		}
+	}
 }
 
 // serveState returns a copy of the state for a member that has the alarm CORRUPT. It fails if this member has

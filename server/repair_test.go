@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -119,6 +120,19 @@ func TestRepairCorruption_AfterAKill(t *testing.T) {
 	m, err := Start(ctx, c, zap.NewNop())
 	require.NoError(t, err)
 	defer m.Close()
+	require.Empty(t, corruptMembers(m))
+}
+
+func TestRepairCorruption_RepeatsALostDisarm(t *testing.T) {
+	t.Parallel() // the test mostly waits
+	var lose atomic.Bool
+	members := startAllWith(t, clusterOf(t, 2), losingProposal(2, &lose))
+	m := members[1-leaderOf(t, members)]
+	putKeys(t, m, "a")
+	require.NoError(t, m.raiseCorrupt(t.Context(), m.state.Data.Identity.MemberID))
+	m.repaired = true
+	lose.Store(true)
+	require.NoError(t, m.confirmRepair(t.Context()))
 	require.Empty(t, corruptMembers(m))
 }
 

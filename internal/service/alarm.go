@@ -86,6 +86,13 @@ func (s *Service) CheckQuota() {
 	}
 }
 
+// RetryQuota calls CheckQuota if a proposal of the alarm has failed since the last call. It does not block.
+func (s *Service) RetryQuota() {
+	if s.raising.failed.Swap(false) {
+		s.CheckQuota()
+	}
+}
+
 // raiseNoSpace proposes the alarm NOSPACE of this member, unless the alarm is already raised or its
 // proposal is pending. It does not wait for the result.
 //
@@ -146,7 +153,7 @@ func (s *Service) proposeNoSpace() {
 	s.Kick()
 }
 
-// raised receives the result of raising an alarm. After a failure, the next write tries again.
+// raised receives the result of raising an alarm. After a failure, the next write or RetryQuota tries again.
 type raised struct{ service *Service }
 
 // Done implements replica.Caller.
@@ -157,5 +164,8 @@ func (r raised) Done(_ any, err error) {
 	for _, c := range r.service.raising.end() {
 		fail(c, errs.NoSpace)
 		c.Flush()
+	}
+	if err != nil {
+		r.service.raising.failed.Store(true) // after end, so that the retry finds no pending proposal
 	}
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"etcd.alt/internal/rpc"
 )
@@ -12,6 +13,8 @@ const maxRefused = 1024
 // raising is the pending proposal of this member's alarm NOSPACE. Refused writes wait for it, so that their clients
 // find the alarm after the error. It is safe for concurrent use.
 type raising struct {
+	failed atomic.Bool // a proposal has failed since the last RetryQuota
+
 	mu      sync.Mutex
 	pending bool
 	refused []*rpc.Call
