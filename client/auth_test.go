@@ -192,6 +192,8 @@ func TestLogin_IsRepeatedWhileTheMemberIsBusy(t *testing.T) {
 		switch {
 		case c.method == methodAuthenticate.path && c.nth == 2:
 			return answer(codes.ResourceExhausted, "etcdserver: too many passwords are being checked")
+		case c.method == methodAuthenticate.path && c.nth == 3:
+			return answer(errs.Status(errs.TooManyRequests))
 		case c.method == methodAuthenticate.path:
 			return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: fmt.Sprint(c.nth)})
 		case c.nth == 1:
@@ -206,7 +208,7 @@ func TestLogin_IsRepeatedWhileTheMemberIsBusy(t *testing.T) {
 	res := <-c.Watch(within(t, 2*time.Minute), "k", WithCreatedNotify())
 	require.NoError(t, res.Err())
 	require.True(t, res.Created)
-	require.Equal(t, 3, f.count(methodAuthenticate))
+	require.Equal(t, 4, f.count(methodAuthenticate))
 }
 
 func TestLogin_FindsAMemberThatMakesTokens(t *testing.T) {

@@ -225,8 +225,8 @@ func (c *Client) mayRepeat(ctx context.Context, m method, err error) bool {
 		return true
 	case errors.Is(err, errs.NotSupportedForLearner), errors.Is(err, errs.VerifyOnly):
 		return c.members.count() > 1
-	case m == methodAuthenticate && status.Code(err) == codes.ResourceExhausted:
-		return ctx.Err() == nil // too many other logins wait at the member
+	case m == methodAuthenticate && (status.Code(err) == codes.ResourceExhausted || errors.Is(err, errs.TooManyRequests)):
+		return ctx.Err() == nil // too many other logins or writes wait at the member
 	}
 	return m.reads && ctx.Err() == nil && status.Code(err) == codes.Unavailable
 }

@@ -154,12 +154,14 @@ func (k *keeper) routineKeep(c *Client) {
 			k.halt()
 			continue
 		case needsLogin(token, err) && c.auth.renewable() && logins < maxLogins:
-			logins++
 			k.meanwhile(func() {
 				ctx, cancel := context.WithTimeout(context.Background(), c.config.DialTimeout)
 				defer cancel()
 				err = c.logIn(ctx, token)
 			})
+			if err == nil || errors.Is(err, errs.AuthFailed) { // other failures may pass before the leases end
+				logins++
+			}
 			if err == nil {
 				continue
 			}

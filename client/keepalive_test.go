@@ -364,6 +364,34 @@ func TestATokenThatIsRefusedForEver(t *testing.T) {
 	})
 }
 
+// The token has expired, and logins fail for a minute. Only a wrong password ends the attempts.
+func TestKeepAlive_OutlastsFailedLogins(t *testing.T) {
+	for refusal, survives := range map[error]bool{errs.Timeout: true, errs.TooManyRequests: true, errs.AuthFailed: false} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			var tokens atomic.Int64
+			f := startNear(t, func(c *received) error {
+				login := c.method == methodAuthenticate.path
+				switch {
+				case login && c.nth > 1 && time.Since(began) < time.Minute:
+					return answer(errs.Status(refusal))
+				case login:
+					tokens.Add(1)
+					return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "x"})
+				case tokens.Load() < 2:
+					return answer(errs.Status(errs.InvalidAuthToken))
+				}
+				return serveKeepAlive(c, func(int64) int64 { return 120 })
+			})
+			c := connectTo(t, Config{Endpoints: []string{f.address}, Username: "u", Password: "p", DialTimeout: 2 * time.Second, Logger: zap.NewNop()})
+			out, err := c.KeepAlive(t.Context(), 1, WithGranted(began, 120))
+			require.NoError(t, err)
+			_, renewed := <-out
+			require.Equal(t, survives, renewed, refusal)
+		})
+	}
+}
+
 // Before the first answer, the client takes the TTL of the lease from WithGranted.
 func TestTheTTLOfAGrantIsKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

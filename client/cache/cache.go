@@ -205,6 +205,23 @@ func (k *Cache) fill(ctx context.Context) error {
 	}
 }
 
+// busyPause is the time before a busy member is asked for the keys again.
+const busyPause = 500 * time.Millisecond
+
+// refill calls fill until the member is not busy. One compaction may make many caches read their keys at once.
+func (k *Cache) refill(ctx context.Context) error {
+	for {
+		if err := k.fill(ctx); !errors.Is(err, errs.TooManyRequests) {
+			return err
+		}
+		select {
+		case <-time.After(busyPause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
 func (k *Cache) copy(ctx context.Context) error {
 	keys, source := new(tree), mirror.NewSyncer(k.client, k.prefix, 0)
 	for page, err := range source.SyncBase(ctx) {
@@ -225,7 +242,7 @@ func (k *Cache) routineFollow(ctx context.Context) {
 	for {
 		err := k.follow(ctx)
 		if errors.Is(err, errs.Compacted) {
-			err = k.fill(ctx)
+			err = k.refill(ctx)
 		}
 		switch {
 		case ctx.Err() != nil:

@@ -75,12 +75,12 @@ func (w *watcher) note(u *Update) {
 }
 
 // routineWatch follows the changes, starting at the given revision. After a compaction it lists the
-// endpoints again. Any other error ends it.
+// endpoints again, and repeats that while the member is busy. Any other error ends it.
 func (w *watcher) routineWatch(ctx context.Context, next int64) {
 	defer close(w.out)
 	for {
 		err := w.follow(ctx, next)
-		for errors.Is(err, errs.Compacted) {
+		for errors.Is(err, errs.Compacted) || errors.Is(err, errs.TooManyRequests) {
 			select {
 			case <-time.After(relistPause):
 			case <-ctx.Done():
