@@ -112,11 +112,27 @@ func (l *Lessor) lag(ticks int64, now time.Duration) time.Duration {
 func (l *Lessor) resetLocked(k *lease.Keeper) error {
 	defer l.c.Replica.Kick()
 	for leases := range slices.Chunk(k.Reset(l.c.Clock.now()), lease.MostCheckpoints) {
-		if err := l.checkpointLocked(k.Term(), leases, dropped{}); err != nil {
+		if err := l.checkpointLocked(k.Term(), leases, resetting{l.c.Clock, k.Term()}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// resetting receives the result of a checkpoint of resetLocked.
+type resetting struct {
+	clock *Clock
+	term  uint64
+}
+
+// Done implements replica.Caller. After a failure, the next tick repeats the reset.
+func (r resetting) Done(_ any, err error) {
+	c := r.clock
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil && c.mu.reset == r.term {
+		c.mu.reset = 0
+	}
 }
 
 // revocationBlocked reports whether leases cannot be revoked at present: the alarm CORRUPT

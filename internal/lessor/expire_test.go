@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/auth"
 )
 
 func TestCheckpoints_AreResetBesideAMemberOfUpstream(t *testing.T) {
@@ -32,4 +35,28 @@ func TestCheckpoints_AreResetBesideAMemberOfUpstream(t *testing.T) {
 	m.mixed.Store(false)
 	m.pass(3 * time.Second)
 	require.NotZero(t, remaining())
+}
+
+func TestCheckpoints_AreResetAgainAfterATimeout(t *testing.T) {
+	m := lead(t, 2)
+	m.grant(1, 20)
+	m.pass(10 * time.Second)
+	m.grant(2, 1000) // it is applied after the checkpoints
+
+	m.apply.Lock() // the next grant blocks the apply stage, so the reset times out
+	defer m.apply.Unlock()
+	go m.c.Proposer.Propose(t.Context(), auth.Subject{}, &etcdserverpb.InternalRaftRequest{LeaseGrant: &etcdserverpb.LeaseGrantRequest{ID: 3, TTL: 1000}})
+	m.wait(func() bool { return m.left(3) > 0 })
+	m.mixed.Store(true)
+	m.tick()
+	due := func() bool {
+		m.c.Clock.mu.Lock()
+		defer m.c.Clock.mu.Unlock()
+		return m.c.Clock.mu.reset == 0
+	}
+	require.False(t, due())
+	m.wait(func() bool {
+		m.c.Replica.Tick()
+		return due()
+	})
 }
