@@ -218,21 +218,28 @@ func undecided(own uint32, others []otherHash) bool {
 var errMembersChanged = errors.New("members or alarms have changed")
 
 // retryCorrupt calls raiseCorrupt until it succeeds or ctx ends: in a tie, one alarm alone may accuse the healthy member.
-// If members or alarms change meanwhile, and the alarm is not raised, it returns errMembersChanged.
+// It returns errMembersChanged if the member was removed meanwhile. After other changes of members or alarms it does so, too,
+// unless that member or this one has the alarm.
 func (m *Member) retryCorrupt(ctx context.Context, id uint64) error {
 	before := m.state.View().Members
 	err := m.raiseCorrupt(ctx, id)
 	for err != nil && !errors.Is(err, errs.Stopped) && pause(ctx) {
 		var now *member.View
-		switch now, err = m.service.CurrentMembers(ctx); {
-		case err != nil:
-		case now == before:
-			err = m.raiseCorrupt(ctx, id)
-		case !slices.Contains(now.Alarms, member.Alarm{MemberID: id, Type: etcdserverpb.AlarmType_CORRUPT}):
+		if now, err = m.service.CurrentMembers(ctx); err != nil {
+			continue
+		}
+		_, present := now.Get(id)
+		if !present || now != before && !accused(now, id) && !accused(now, m.state.Data.Identity.MemberID) {
 			return errMembersChanged
 		}
+		err = m.raiseCorrupt(ctx, id)
 	}
 	return err
+}
+
+// accused reports whether a member has the alarm CORRUPT.
+func accused(v *member.View, id uint64) bool {
+	return slices.Contains(v.Alarms, member.Alarm{MemberID: id, Type: etcdserverpb.AlarmType_CORRUPT})
 }
 
 // raiseCorrupt raises the alarm CORRUPT for a member, unless it is already raised.

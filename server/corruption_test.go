@@ -198,6 +198,23 @@ func TestCorruptionCheck_RepeatsALostAlarm(t *testing.T) {
 	require.Len(t, corruptMembers(deposed), 2)
 }
 
+// A new check may not get the hash of the other member, so an unrelated change must not end the retries of a tie.
+func TestCorruptionCheck_CompletesATieAfterOtherAlarms(t *testing.T) {
+	t.Parallel() // the test mostly waits
+	var lose atomic.Bool
+	members := startAllWith(t, clusterOf(t, 2), losingProposal(2, &lose))
+	i := leaderOf(t, members)
+	lead, deposed := members[i], members[1-i]
+	require.NoError(t, deposed.raiseCorrupt(t.Context(), deposed.state.Data.Identity.MemberID))
+	lose.Store(true)
+	done := make(chan error, 1)
+	go func() { done <- deposed.retryCorrupt(t.Context(), lead.state.Data.Identity.MemberID) }()
+	require.Eventually(t, func() bool { return !lose.Load() || len(done) > 0 }, time.Minute, time.Millisecond)
+	require.NoError(t, lead.raiseCorrupt(t.Context(), 1))
+	require.NoError(t, <-done)
+	require.Len(t, corruptMembers(deposed), 3)
+}
+
 // The corrupt member is removed after the check has got its hash. An alarm would stop the writes of a healthy cluster.
 func TestCorruptionCheck_IsRepeatedIfTheMembersChange(t *testing.T) {
 	t.Parallel()

@@ -179,10 +179,7 @@ func (m *Member) disarm(ctx context.Context, alarm member.Alarm) error {
 // serveState returns a copy of the state for a member that has the alarm CORRUPT. It fails if this member has
 // that alarm too, or if another copy is being sent.
 func (p *peers) serveState(_ context.Context, from uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error) {
-	corrupt := func(id uint64) bool {
-		return slices.Contains(p.m.state.View().Members.Alarms, member.Alarm{MemberID: id, Type: etcdserverpb.AlarmType_CORRUPT})
-	}
-	if !corrupt(from) || corrupt(p.m.state.Data.Identity.MemberID) {
+	if members := p.m.state.View().Members; !accused(members, from) || accused(members, p.m.state.Data.Identity.MemberID) {
 		return nil, nil, peer.ErrNotCorrupt
 	}
 	if !p.copying.CompareAndSwap(false, true) {
