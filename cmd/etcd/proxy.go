@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -18,12 +19,12 @@ import (
 
 func isProxy(command string) bool { return command == "gateway" || command == "grpc-proxy" }
 
-// proxy runs "etcd gateway" or "etcd grpc-proxy" until a signal stops it, and returns the exit status. A
-// second signal ends the process at once.
+// proxy runs "etcd gateway" or "etcd grpc-proxy" until a signal stops it, and returns the exit status. After
+// a second, another signal ends the process at once.
 func proxy(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop)
+	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) }) // timeout(1) sends two signals
 	root := &cobra.Command{Use: "etcd", SilenceUsage: true, SilenceErrors: true, CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true}}
 	logger, err := proxyLogger(false)
 	if err != nil {

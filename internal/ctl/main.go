@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -32,7 +33,8 @@ type tool struct {
 func Main(args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	// After a second, another signal ends the process at once. timeout(1) sends one to the process, and one to its group.
+	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })
 	t := &tool{
 		stdin: bufio.NewReader(&interruptible{ctx, stdin}), input: stdin, stdout: stdout, stderr: stderr,
 		environ: environ, level: zap.NewAtomicLevelAt(zap.WarnLevel),
