@@ -10,8 +10,9 @@ import (
 // rereadAfter is how long an unchanged stamp is trusted. "cp -p" keeps the stamp if the new file has the time and the size of the old one.
 const rereadAfter = time.Minute
 
-// checkTimeout limits the wait for a check of the files. Their file system may hang.
-const checkTimeout = 5 * time.Second
+// checkTimeout limits the wait for a check of the files. Their file system may hang. It is below the timeouts of the listeners
+// for a handshake.
+const checkTimeout = 3 * time.Second
 
 // loaded is a state of the valid contents.
 type loaded struct {
