@@ -30,7 +30,8 @@
 // writes.
 //
 // Close may return an error while the data directory is still locked. If the disk of the archive hangs, the lock ends when that
-// disk answers. After a failed write to the data directory, the lock may stay until the program ends.
+// disk answers. If the member has failed or was removed, Close waits for 10 seconds at most. After a failed write to the data
+// directory, the lock may stay until the program ends. Do not reuse the directory while it is locked.
 //
 // # Several members
 //

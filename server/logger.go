@@ -73,6 +73,7 @@ func logEncoder(format string) zapcore.Encoder {
 // level fatal, which container scripts search for. If the log goes to neither stderr nor
 // stdout, the error is also printed to stderr.
 func lastWords(logger *zap.Logger, c *Config, stderr io.Writer, message string, err error) {
+	_ = logger.Sync() // a full queue would drop the line
 	logger.WithOptions(zap.WithFatalHook(remain{}), zap.AddCallerSkip(1)).Fatal(message, zap.Error(err))
 	for _, output := range c.LogOutputs {
 		if output == outputDefault || output == outputStderr || output == outputStdout {

@@ -74,6 +74,7 @@ func TestLogRotation_KeepsFilesWithinTheLimits(t *testing.T) {
 	require.NoError(t, err)
 	for range 35 {
 		logger.Info("long", zap.String("text", strings.Repeat("x", 100<<10)))
+		require.Eventually(t, func() bool { return logger.Sync() == nil }, time.Minute, time.Millisecond, "a slow disk leaves lines in the queue")
 	}
 	require.Eventually(t, func() bool {
 		files, err := os.ReadDir(dir)
