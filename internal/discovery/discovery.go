@@ -59,7 +59,7 @@ const (
 )
 
 // Join registers a member and blocks until the cluster is complete. It returns the members in the
-// form of --initial-cluster. While the service is unavailable, Join retries until ctx ends. A
+// form of --initial-cluster. While the service is unavailable or busy, Join retries until ctx ends. A
 // member that joins again, for example after a restart, keeps its first registration.
 func Join(ctx context.Context, o Options, self Member) (initialCluster string, err error) {
 	for pause := firstPause; ; pause = min(2*pause, lastPause) {
@@ -77,7 +77,7 @@ func Join(ctx context.Context, o Options, self Member) (initialCluster string, e
 }
 
 func isTransient(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.Unavailable
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errs.TooManyRequests) || status.Code(err) == codes.Unavailable
 }
 
 // join is one attempt of Join, over a client of its own.

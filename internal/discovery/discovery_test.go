@@ -4,13 +4,16 @@ import (
 	"context"
 	"net/url"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 	"etcd.alt/internal/discovery"
@@ -36,9 +39,10 @@ func (s *late) SendMsg(m any) error {
 	return s.ClientStream.SendMsg(m)
 }
 
-func TestJoin_OutlivesACompaction(t *testing.T) {
+// startService starts a discovery service, and returns its endpoint and a client.
+func startService(t *testing.T) (context.Context, client.Config, *client.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	t.Cleanup(cancel)
 	c := server.Default()
 	c.DataDir = filepath.Join(t.TempDir(), "data")
 	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
@@ -46,11 +50,33 @@ func TestJoin_OutlivesACompaction(t *testing.T) {
 	c.UnsafeNoFsync = true
 	m, err := server.Start(ctx, c, zap.NewNop())
 	require.NoError(t, err)
-	defer m.Close()
+	t.Cleanup(func() { m.Close() })
 	service := client.Config{Endpoints: []string{m.ClientAddresses()[0].String()}}
 	other, err := client.New(ctx, service)
 	require.NoError(t, err)
-	defer other.Close()
+	t.Cleanup(func() { other.Close() })
+	return ctx, service, other
+}
+
+func TestJoin_OutlastsABusyService(t *testing.T) {
+	ctx, service, other := startService(t)
+	_, err := other.Put(ctx, "/_etcd/registry/blue/_config/size", "1")
+	require.NoError(t, err)
+	var calls atomic.Int32
+	service.DialOptions = []grpc.DialOption{grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		if calls.Add(1) == 2 { // the registration
+			return status.Error(errs.Status(errs.TooManyRequests))
+		}
+		return next(ctx, method, req, res, conn, options...)
+	})}
+	found, err := discovery.Join(ctx, discovery.Options{Token: "blue", Client: service, RequestTimeout: time.Minute, Logger: zap.NewNop()},
+		discovery.Member{ID: 1, Name: "a", PeerURLs: []string{"http://127.0.0.1:1"}})
+	require.NoError(t, err)
+	require.Equal(t, "a=http://127.0.0.1:1", found)
+}
+
+func TestJoin_OutlivesACompaction(t *testing.T) {
+	ctx, service, other := startService(t)
 	put, err := other.Put(ctx, "/_etcd/registry/blue/_config/size", "2")
 	require.NoError(t, err)
 	_, err = other.Compact(ctx, put.Header.Revision)
