@@ -11,6 +11,9 @@ import (
 // followInterval is the time between two checks of the key files.
 const followInterval = time.Second
 
+// stallTimeout is the time after which an unfinished check is logged.
+const stallTimeout = 3 * time.Second
+
 // routineFollow checks the files until Close. If requests triggered the check, they would have to
 // wait for the disk. If they triggered it without waiting, the first request after a long idle time
 // could still use a removed key.
@@ -22,8 +25,23 @@ func (p *signed) routineFollow() {
 		case <-p.stop:
 			return
 		case <-tick.C:
-			p.look()
+			p.reportStall(p.look)
 		}
+	}
+}
+
+// reportStall runs check, and logs an error if it takes longer than stallTimeout. While the file system of the keys hangs, a
+// removed key stays valid.
+func (p *signed) reportStall(check func()) {
+	logged := make(chan struct{})
+	stall := time.AfterFunc(stallTimeout, func() {
+		defer close(logged)
+		p.logger.Error("timed out reading token keys; keeping the previous keys", zap.Strings("files", p.config.paths()))
+	})
+	check()
+	if !stall.Stop() {
+		<-logged
+		p.logger.Info("finished reading token keys after a timeout", zap.Strings("files", p.config.paths()))
 	}
 }
 
