@@ -5,19 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"runtime"
 	"strings"
 	"sync"
-	"syscall"
-	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
 	"etcd.alt/api/version"
 	"etcd.alt/internal/processors"
+	"etcd.alt/internal/signals"
 )
 
 // Main runs a member until a signal stops it, and returns the exit status: 0 after a
@@ -75,16 +72,11 @@ func variable(environ []string, name string) string {
 	return ""
 }
 
-// secondSignal is how long further signals are ignored after the first one. Some programs,
-// such as timeout(1), send a signal to the process and to its group.
-const secondSignal = time.Second
-
-// run starts a member and stops it on the first signal. Once secondSignal has passed, another
+// run starts a member and stops it on the first signal. After a second, another
 // signal ends the process at once, even while the member is starting.
 func run(c *Config, logger *zap.Logger, environ []string) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signals.Context()
 	defer stop()
-	context.AfterFunc(ctx, func() { time.AfterFunc(secondSignal, stop) })
 	logStart(c, logger)
 	if !c.servesProfiles() {
 		runtime.MemProfileRate = 0 // the samples cost a hundredth of the CPU time of writes

@@ -6,15 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"etcd.alt/internal/signals"
 )
 
 // tool is one run of etcdctl.
@@ -31,10 +29,8 @@ type tool struct {
 
 // Main runs etcdctl and returns the exit status.
 func Main(args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signals.Context()
 	defer stop()
-	// After a second, another signal ends the process at once. timeout(1) sends one to the process, and one to its group.
-	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })
 	t := &tool{
 		stdin: bufio.NewReader(&interruptible{ctx, stdin}), input: stdin, stdout: stdout, stderr: stderr,
 		environ: environ, level: zap.NewAtomicLevelAt(zap.WarnLevel),
