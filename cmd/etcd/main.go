@@ -8,8 +8,9 @@ import (
 )
 
 func main() {
+	stderr := &timedWriter{out: os.Stderr}
 	if len(os.Args) > 1 && isProxy(os.Args[1]) {
-		os.Exit(proxy(os.Args[1:]))
+		os.Exit(proxy(os.Args[1:], stderr))
 	}
-	os.Exit(server.Main(os.Args[1:], os.Environ(), os.Stdout, os.Stderr))
+	os.Exit(server.Main(os.Args[1:], os.Environ(), os.Stdout, stderr))
 }

@@ -1,19 +1,17 @@
 package main
 
 import (
-	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
-	"os/signal"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
 	"etcd.alt/internal/gateway"
 	"etcd.alt/internal/grpcproxy"
+	"etcd.alt/internal/signals"
 	"etcd.alt/server"
 )
 
@@ -21,14 +19,13 @@ func isProxy(command string) bool { return command == "gateway" || command == "g
 
 // proxy runs "etcd gateway" or "etcd grpc-proxy" until a signal stops it, and returns the exit status. After
 // a second, another signal ends the process at once.
-func proxy(args []string) int {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+func proxy(args []string, stderr io.Writer) int {
+	ctx, stop := signals.Context()
 	defer stop()
-	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) }) // timeout(1) sends two signals
 	root := &cobra.Command{Use: "etcd", SilenceUsage: true, SilenceErrors: true, CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true}}
 	logger, err := proxyLogger(false)
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "etcd: %v\n", err)
+		fmt.Fprintf(stderr, "etcd: %v\n", err)
 		return 1
 	}
 	defer logger.Sync()
@@ -36,7 +33,7 @@ func proxy(args []string) int {
 	root.AddCommand(gateway.Command(logger, ready), grpcproxy.Command(proxyLogger, ready))
 	root.SetArgs(args)
 	if err := root.ExecuteContext(ctx); err != nil {
-		fmt.Fprintf(os.Stderr, "etcd: %v\n", err)
+		fmt.Fprintf(stderr, "etcd: %v\n", err)
 		return 1
 	}
 	return 0
