@@ -133,7 +133,7 @@ type timing struct {
 	refusedMax time.Duration // bounds the pause after any other failure, such as a refusal by the member
 	probe      time.Duration // between two probes
 	post       time.Duration // bounds a message over the pipeline, and a probe
-	bulk       time.Duration // bounds each read and each write of a snapshot
+	bulk       time.Duration // bounds each read and each write of a snapshot, and the silence of its receiver
 	farewell   time.Duration // time allowed for the last messages to a removed member
 }
 

@@ -107,8 +107,7 @@ func (t *Transport) servePost(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	from, l := t.sender(r)
-	t.extend(w, t.timing.post)
-	b, err := readBody(r.Body, t.cfg.MaxMessage)
+	b, err := t.readPost(w, r)
 	if err != nil {
 		t.unidentified.Add(1)
 		refuse(w, http.StatusBadRequest, "error reading raft message")
@@ -129,6 +128,21 @@ func (t *Transport) servePost(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+// readPost reads the message of a POST within timing.post. Close interrupts the read.
+func (t *Transport) readPost(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	t.extend(w, t.timing.post)
+	interrupted := make(chan struct{})
+	stop := context.AfterFunc(t.stopped, func() {
+		defer close(interrupted)
+		t.extend(w, 0)
+	})
+	b, err := readBody(r.Body, t.cfg.MaxMessage)
+	if !stop() {
+		<-interrupted // w must not be used after the request
+	}
+	return b, err
 }
 
 // take checks and delivers a message of the pipeline.

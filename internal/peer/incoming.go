@@ -26,6 +26,7 @@ func (l *link) routineRead(k kind) {
 		url := l.urls.get()
 		body, err := l.dial(url, k)
 		if err == nil {
+			l.urls.reached(url)
 			began := time.Now()
 			err = l.read(k, body)
 			if time.Since(began) > l.t.timing.redialMax {

@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -178,40 +177,6 @@ func (l *link) lost(n int) {
 		l.counts.sentFailures.Add(uint64(n))
 		l.t.cfg.Unreachable(l.id)
 	}
-}
-
-// addresses has the URLs of a member. One is used until it fails.
-type addresses struct {
-	mu   sync.Mutex
-	urls []string
-	use  int
-}
-
-func (a *addresses) set(urls []string) {
-	a.mu.Lock()
-	a.urls, a.use = slices.Clone(urls), 0
-	a.mu.Unlock()
-}
-
-func (a *addresses) get() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.urls[a.use]
-}
-
-func (a *addresses) all() []string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.urls
-}
-
-// failed moves on to the next URL, unless another call has done so.
-func (a *addresses) failed(url string) {
-	a.mu.Lock()
-	if a.urls[a.use] == url {
-		a.use = (a.use + 1) % len(a.urls)
-	}
-	a.mu.Unlock()
 }
 
 // status counts the connected streams on which the member sends.

@@ -3,9 +3,12 @@ package peer
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,21 +34,49 @@ func (l *link) routineProbe() {
 			return
 		case <-tick.C:
 		}
-		for _, url := range l.urls.all() {
-			// A failure needs no line in the log: the streams have failed, too.
-			if took, skew, err := l.probe(url); err == nil {
-				l.counts.roundTrip.observe(took)
-				if skew.Abs() > maxSkew && l.saidSkew.now() {
-					l.log.Warn("the peer's clock differs", zap.Duration("ahead", skew))
-				}
-			}
+		l.probeAll()
+	}
+}
+
+// probeAll probes each URL of the member. If the URL in use fails, one that answers takes its place. Connected streams do not
+// notice such a failure, because they dial no URL.
+func (l *link) probeAll() {
+	var answered, failed []string
+	for _, url := range l.urls.all() {
+		took, skew, err := l.probe(l.ctx, url)
+		if err != nil { // if all URLs fail, the streams log that
+			failed = append(failed, url)
+			continue
+		}
+		answered = append(answered, url)
+		l.counts.roundTrip.observe(took)
+		if skew.Abs() > maxSkew && l.saidSkew.now() {
+			l.log.Warn("the peer's clock differs", zap.Duration("ahead", skew))
+		}
+	}
+	if len(answered) > 0 && slices.Contains(failed, l.urls.get()) {
+		l.urls.reached(answered[0])
+	}
+}
+
+// awaitSilence probes a URL until it has not answered for timing.bulk, or ctx ends.
+func (l *link) awaitSilence(ctx context.Context, url string) {
+	for last := time.Now(); time.Since(last) < l.t.timing.bulk; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(l.t.timing.probe):
+		}
+		_, _, err := l.probe(ctx, url)
+		if _, silent := errors.AsType[net.Error](err); !silent { // a refusal is an answer, too
+			last = time.Now()
 		}
 	}
 }
 
 // probe returns the round trip, and the difference by which the member's clock is ahead.
-func (l *link) probe(url string) (took, skew time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(l.ctx, l.t.timing.post)
+func (l *link) probe(ctx context.Context, url string) (took, skew time.Duration, err error) {
+	ctx, cancel := context.WithTimeout(ctx, l.t.timing.post)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+"/raft/probing", nil)
 	if err != nil {

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -52,8 +53,8 @@ func (l *link) routineSnapshot(m *raftpb.Message) {
 	l.snapshotSent(err == nil)
 }
 
-// postSnapshot waits for the answer without a limit, because the receiver may take a long time to make the
-// state durable. TCP's keep-alive ends the wait for a dead receiver.
+// postSnapshot waits for the answer as long as the receiver answers probes, because it may take a long time to make the
+// state durable.
 func (l *link) postSnapshot(m *raftpb.Message) error {
 	members, content, err := l.t.cfg.OpenSnapshot(m, SnapshotFormat(l.format.Load()))
 	if err != nil {
@@ -69,7 +70,9 @@ func (l *link) postSnapshot(m *raftpb.Message) error {
 	body := &attachment{r: io.MultiReader(bytes.NewReader(envelope), content), content: content, sent: &l.counts.sentBytes, closed: make(chan struct{})}
 	defer body.Close()
 	url := l.urls.get()
-	req, err := http.NewRequestWithContext(l.ctx, http.MethodPost, strings.TrimSuffix(url, "/")+"/raft/snapshot", body)
+	ctx, stop := l.whileAlive(url, body.closed)
+	defer stop()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, strings.TrimSuffix(url, "/")+"/raft/snapshot", body)
 	if err != nil {
 		return err
 	}
@@ -86,6 +89,27 @@ func (l *link) postSnapshot(m *raftpb.Message) error {
 		return fmt.Errorf("answered %s: %s", resp.Status, strings.TrimSpace(string(text)))
 	}
 	return nil
+}
+
+var errSilent = errors.New("the receiver has stopped answering probes")
+
+// whileAlive returns a context that ends with the link, or if the URL falls silent after sent is closed. Before that, the
+// timeouts of the writes detect a frozen receiver. TCP's keep-alive does not: the kernel answers it. The caller must call stop.
+func (l *link) whileAlive(url string, sent <-chan struct{}) (ctx context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(l.ctx)
+	var probing sync.WaitGroup
+	probing.Go(func() {
+		select {
+		case <-sent:
+			l.awaitSilence(ctx, url)
+			cancel(errSilent)
+		case <-ctx.Done():
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		probing.Wait()
+	}
 }
 
 // withMembers returns a message with the member list in its snapshot.

@@ -233,7 +233,7 @@ func (t *Transport) ActiveSince(id uint64) time.Time {
 	return time.Time{}
 }
 
-// InUseFirst returns the peer URLs of a member, beginning with the one at which its streams are dialed. The others may be unreachable.
+// InUseFirst returns the peer URLs of a member, beginning with the one that is in use. The others may be unreachable.
 func (t *Transport) InUseFirst(urls []string) []string {
 	for _, l := range *t.links.Load() {
 		if i := slices.Index(urls, l.urls.get()); i > 0 {
