@@ -144,10 +144,8 @@ func (p *peers) openSnapshot(m *raftpb.Message, format peer.SnapshotFormat) (mem
 // openDatabase opens a copy of the state for a member of upstream, in the version of that member. A member accepts a
 // database of a later version, but then cannot start again.
 func (p *peers) openDatabase(to uint64, at *raftpb.SnapshotMetadata) (members []byte, state io.ReadCloser, err error) {
-	ctx, cancel := p.m.untilStop()
-	defer cancel()
 	receiver, _ := p.m.state.View().Members.Get(to)
-	target, ok := p.versionOf(ctx, receiver)
+	target, ok := p.versionOf(p.m.state.Data.CopyContext(), receiver)
 	if !ok {
 		return nil, nil, errors.New("the member does not report its version")
 	}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -235,7 +236,7 @@ func (p *replay) begin(settings Settings) error {
 	} else if err != nil {
 		return err
 	}
-	a, err := file.Convert(p.store, nil)
+	a, err := file.Convert(context.Background(), p.store, nil)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}

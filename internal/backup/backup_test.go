@@ -185,7 +185,7 @@ func TestNewPaced_RestsAmongSmallRecords(t *testing.T) {
 	b.SetApplied(store.Applied{Index: records + 1, Term: 1, Revision: records + 1})
 	require.NoError(t, b.Commit())
 	rests := 0
-	file, err := NewPaced(s, func() { rests++ })
+	file, err := NewPaced(t.Context(), s, func() { rests++ })
 	require.NoError(t, err)
 	require.Greater(t, rests, records/200)
 	rests = 0

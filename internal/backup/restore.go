@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -41,7 +42,7 @@ const batchBytes = 512 << 10
 // Restore writes the state of a snapshot into an empty store, as the first state of a new
 // cluster.
 func (f *File) Restore(to *store.Store, o Options) (store.Applied, error) {
-	return f.write(to, func(r *restoring) error {
+	return f.write(context.Background(), to, func(r *restoring) error {
 		if o.BumpRevision > 1<<62-uint64(r.applied.Revision) {
 			return fmt.Errorf("revision %d cannot be raised by %d", r.applied.Revision, o.BumpRevision)
 		}
@@ -62,8 +63,9 @@ func (f *File) Restore(to *store.Store, o Options) (store.Applied, error) {
 
 // Convert writes the state of a member's database into an empty store, with the cluster that
 // the member belongs to. correct, if set, may change the members before they are written.
-func (f *File) Convert(to *store.Store, correct func(*member.View) error) (store.Applied, error) {
-	return f.write(to, func(r *restoring) error {
+// If ctx ends, Convert returns its cause.
+func (f *File) Convert(ctx context.Context, to *store.Store, correct func(*member.View) error) (store.Applied, error) {
+	return f.write(ctx, to, func(r *restoring) error {
 		if r.applied.Index == 0 || len(r.members.Members) == 0 {
 			return errors.New("the database names no applied entry or no members, as with upstream 3.4 before its first key: " +
 				"delete the data if it is not needed, or start upstream's etcd, put a key, and stop it")
@@ -77,9 +79,9 @@ func (f *File) Convert(to *store.Store, correct func(*member.View) error) (store
 
 // write puts the state of the file into a store. Before the last commit it calls change, which may alter
 // the members, the applied position and the compacted revision.
-func (f *File) write(to *store.Store, change func(*restoring) error) (store.Applied, error) {
+func (f *File) write(ctx context.Context, to *store.Store, change func(*restoring) error) (store.Applied, error) {
 	r := restoring{file: f, store: to, batch: to.NewBatch(), compacted: -1}
-	err := r.read()
+	err := r.read(ctx)
 	if err == nil {
 		err = change(&r)
 	}
@@ -104,11 +106,16 @@ type restoring struct {
 	compacted int64 // -1 if there was no compaction
 }
 
-func (r *restoring) read() error {
+func (r *restoring) read(ctx context.Context) error {
 	if err := r.users(); err != nil {
 		return err
 	}
-	found, err := r.each(keyBucket, r.record)
+	found, err := r.each(keyBucket, func(key, value []byte) error {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		return r.record(key, value)
+	})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
@@ -42,24 +43,26 @@ type Snapshot struct {
 
 // New prepares the snapshot of a store, for the version of etcd that this program is compatible with, or for 3.6 if
 // that is the version of the cluster. It scans the store once to compute the layout of the file.
-func New(s *store.Store) (*Snapshot, error) { return NewPaced(s, nil) }
+func New(s *store.Store) (*Snapshot, error) { return NewPaced(context.Background(), s, nil) }
 
 // NewPaced is New for a store of a running member. The callback rest, if set, is called regularly, both by NewPaced and
-// while the file is written. It may sleep to leave processor time to requests.
-func NewPaced(s *store.Store, rest func()) (*Snapshot, error) {
-	return newFor(s, "", rest)
+// while the file is written. It may sleep to leave processor time to requests. If ctx ends, NewPaced returns its cause.
+func NewPaced(ctx context.Context, s *store.Store, rest func()) (*Snapshot, error) {
+	return newFor(ctx, s, "", rest)
 }
 
 // NewFor is New for an earlier version, such as "3.6.0". Members of that version refuse a later cluster version, so the
-// cluster version in the file is lowered to target.
-func NewFor(s *store.Store, target string) (*Snapshot, error) { return newFor(s, target, nil) }
+// cluster version in the file is lowered to target. If ctx ends, NewFor returns its cause.
+func NewFor(ctx context.Context, s *store.Store, target string) (*Snapshot, error) {
+	return newFor(ctx, s, target, nil)
+}
 
 // previousVersion is the oldest version of upstream that can share a cluster with this program. A member of that version
 // refuses a file of a later one.
 const previousVersion = "3.6.0"
 
 // newFor prepares a snapshot of the version target. If target is "", the version follows that of the cluster.
-func newFor(s *store.Store, target string, rest func()) (*Snapshot, error) {
+func newFor(ctx context.Context, s *store.Store, target string, rest func()) (*Snapshot, error) {
 	f := &Snapshot{store: s, version: target, rest: rest}
 	var err error
 	if f.applied, _, err = s.Applied(); err != nil {
@@ -88,7 +91,10 @@ func newFor(s *store.Store, target string, rest func()) (*Snapshot, error) {
 	if f.marker, err = mvcc.Marker(s); err != nil {
 		return nil, err
 	}
-	if f.plan, err = bolt.NewPlan(f.content); err != nil {
+	f.plan, err = bolt.NewPlan(func(w *bolt.Writer) error {
+		return f.buckets(w, func(func(key, value []byte) error) error { return f.planKeys(ctx, w) })
+	})
+	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
 	return f, nil
@@ -118,8 +124,10 @@ func (f *Snapshot) Version() string { return f.version }
 // Members returns the members of the cluster.
 func (f *Snapshot) Members() *member.View { return f.members }
 
-// content writes the buckets in the order of their names.
-func (f *Snapshot) content(w *bolt.Writer) error {
+func (f *Snapshot) content(w *bolt.Writer) error { return f.buckets(w, f.keys) }
+
+// buckets writes the buckets in the order of their names. The callback keys writes or plans the records.
+func (f *Snapshot) buckets(w *bolt.Writer, keys func(put func(key, value []byte) error) error) error {
 	for _, bucket := range []struct {
 		name  string
 		write func(put func(key, value []byte) error) error
@@ -129,12 +137,7 @@ func (f *Snapshot) content(w *bolt.Writer) error {
 		{rolesBucket, f.roles},
 		{usersBucket, f.writeUsers},
 		{clusterBucket, f.cluster},
-		{keyBucket, func(put func(key, value []byte) error) error {
-			if w.Planning() {
-				return f.planKeys(w)
-			}
-			return f.keys(put)
-		}},
+		{keyBucket, keys},
 		{leaseBucket, f.leases},
 		{membersBucket, f.writeMembers},
 		{removedBucket, f.removed},
@@ -278,12 +281,15 @@ func (f *Snapshot) keys(put func(key, value []byte) error) error {
 
 // planKeys replaces the method keys while the file is planned. It needs only the size of each record, which
 // it reads from Store.Entries.
-func (f *Snapshot) planKeys(w *bolt.Writer) error {
+func (f *Snapshot) planKeys(ctx context.Context, w *bolt.Writer) error {
 	entries := f.store.Entries(store.Revision{}, store.Revision{})
 	defer entries.Close()
 	var last int64
 	var key []byte
 	for entries.Next() {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		entry, err := entries.Value()
 		if err != nil {
 			return err

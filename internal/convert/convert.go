@@ -2,6 +2,7 @@
 package convert
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -268,7 +269,7 @@ func (c *conversion) convert() (err error) {
 	}
 	fill := func(to *store.Store) (store.Applied, error) {
 		var clusterVersion string
-		a, err := file.Convert(to, func(v *member.View) error {
+		a, err := file.Convert(context.Background(), to, func(v *member.View) error {
 			clusterVersion = v.Version
 			if err := c.correctMembers(v, file, log); err != nil {
 				return err

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"context"
 	"errors"
 	"io"
 	iofs "io/fs"
@@ -102,7 +103,7 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 			return err
 		}
 	}
-	file, err := backup.NewFor(d.Store(), target)
+	file, err := backup.NewFor(context.Background(), d.Store(), target)
 	if err != nil {
 		return err
 	}

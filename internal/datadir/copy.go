@@ -38,9 +38,12 @@ func (d *Data) Copy(ctx context.Context) (*Copy, error) {
 	return c, nil
 }
 
-// StopCopies makes running and later calls of Copy fail with errs.Stopped. The verification of a large
-// store takes longer than a member has for its stop.
+// StopCopies makes running and later calls of Copy and ArchiveFormat2 fail with errs.Stopped. With a large
+// store, they take longer than a member has for its stop.
 func (d *Data) StopCopies() { d.stopCopies(errs.Stopped) }
+
+// CopyContext returns the context for other long work on a copy or a snapshot. StopCopies ends it with the cause errs.Stopped.
+func (d *Data) CopyContext() context.Context { return d.copies }
 
 // Close closes the store of the copy and deletes it. It also returns the error of any read that
 // has found damage.

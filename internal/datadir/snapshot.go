@@ -96,7 +96,7 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.
 		err = d.options.Room(int64(bytes))
 	}
 	if err == nil {
-		err = from.CopyToFormat2(dir, adapt)
+		err = from.CopyToFormat2(d.copies, dir, adapt)
 	}
 	if err = errors.Join(err, from.Close()); err == nil {
 		a.archive, err = newArchive(d.directory.fs, dir)

@@ -31,7 +31,7 @@ func (s *State) Backup(ctx context.Context) (*Backup, error) {
 	if s.options.Data.Pace != nil {
 		rest = s.options.Data.Pace()
 	}
-	file, err := backup.NewPaced(c.Store, rest)
+	file, err := backup.NewPaced(s.Data.CopyContext(), c.Store, rest)
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}

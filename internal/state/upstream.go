@@ -22,7 +22,7 @@ func (s *State) OpenDatabase(m *raftpb.SnapshotMetadata, target string) (members
 	if err != nil {
 		return nil, nil, err
 	}
-	file, err := backup.NewFor(from, target)
+	file, err := backup.NewFor(s.Data.CopyContext(), from, target)
 	if err == nil {
 		members, err = upstream.Members(file.Members())
 	}
@@ -55,7 +55,7 @@ func (s *State) ReceiveDatabase(m *raftpb.SnapshotMetadata, r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		a, err := file.Convert(to, func(v *member.View) error {
+		a, err := file.Convert(s.Data.CopyContext(), to, func(v *member.View) error {
 			_, err := v.Follow(m.GetConfState())
 			return err
 		})

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/auth"
 	"etcd.alt/internal/datadir"
@@ -181,4 +182,24 @@ func TestReceiveDatabase_KeepsWhatIsKnownOfUsers(t *testing.T) {
 	require.Equal(t, user(before, "alice").Made, user(after, "alice").Made)
 	require.Equal(t, after.Revision, user(after, "alice").Changed)
 	require.Equal(t, after.Revision, user(after, "bob").Made)
+}
+
+// A member waits for these calls when it stops, and their time grows with the store.
+func TestStopCopies_EndsTheConversionsOfSnapshots(t *testing.T) {
+	m, database := recorded(t)
+	at := m.GetSnapshot().GetMetadata()
+	sender, receiver := joining(t, 1, m.GetTo()), joining(t, 1, 5)
+	require.NoError(t, sender.ReceiveDatabase(at, bytes.NewReader(database)))
+	require.NoError(t, sender.Install(at))
+	_, err := sender.Checkpoint()
+	require.NoError(t, err)
+
+	sender.Data.StopCopies()
+	_, _, err = sender.OpenDatabase(at, "3.7.0")
+	require.ErrorIs(t, err, errs.Stopped)
+	_, err = sender.OpenFormat2(at)
+	require.ErrorIs(t, err, errs.Stopped)
+	receiver.Data.StopCopies()
+	require.ErrorIs(t, receiver.ReceiveDatabase(at, bytes.NewReader(database)), errs.Stopped)
+	require.Error(t, receiver.Install(at), "no part of the state is left")
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 )
@@ -10,7 +11,8 @@ const copyBatch = 4 << 20
 
 // CopyToFormat2 writes the content of the store into a new store of format 2 in dir. Members of the
 // first released version can read that format. The callback adapt, if set, may change the complete copy.
-func (s *Store) CopyToFormat2(dir string, adapt func(*Store) error) error {
+// If ctx ends, CopyToFormat2 returns its cause.
+func (s *Store) CopyToFormat2(ctx context.Context, dir string, adapt func(*Store) error) error {
 	o := s.opts
 	o.Dir, o.InEngine, o.ReadOnly, o.MustExist = dir, true, false, false
 	o.OnFatal, o.OnFlush, o.AroundCommit, o.BeforeRetry = nil, nil, nil, nil
@@ -18,7 +20,7 @@ func (s *Store) CopyToFormat2(dir string, adapt func(*Store) error) error {
 	if err != nil {
 		return err
 	}
-	if err = s.copyTo(to); err == nil && adapt != nil {
+	if err = s.copyTo(ctx, to); err == nil && adapt != nil {
 		err = adapt(to)
 	}
 	if err := errors.Join(err, to.Close()); err != nil {
@@ -27,10 +29,13 @@ func (s *Store) CopyToFormat2(dir string, adapt func(*Store) error) error {
 	return nil
 }
 
-func (s *Store) copyTo(to *Store) error {
+func (s *Store) copyTo(ctx context.Context, to *Store) error {
 	b := to.NewBatch()
 	defer func() { b.Discard() }()
 	full := func() error {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		if b.Bytes() < copyBatch {
 			return nil
 		}

@@ -67,7 +67,7 @@ func TestFormat2_RecordsMoveIntoSegments(t *testing.T) {
 	check(s)
 
 	// And back, for a member of the first released version.
-	require.NoError(t, s.CopyToFormat2("copy", nil))
+	require.NoError(t, s.CopyToFormat2(t.Context(), "copy", nil))
 	old.Dir = "copy"
 	back, err := Open(old)
 	require.NoError(t, err)
@@ -262,7 +262,7 @@ func TestFormat2_CopyEndsOnAFullDisk(t *testing.T) {
 	}
 	require.NoError(t, s.Flush())
 	fs.SetCapacity(fs.Used() + 6<<20)
-	ends(t, func() error { return s.CopyToFormat2("copy", nil) })
+	ends(t, func() error { return s.CopyToFormat2(t.Context(), "copy", nil) })
 	fs.SetCapacity(0) // Close writes the index of a segment
 	require.NoError(t, s.Close())
 }
