@@ -57,7 +57,7 @@ func TestSnapshot_WaitsForASlowReceiverButNotForAFrozenOne(t *testing.T) {
 	a.link(2).format.Store(int32(SnapshotStore))
 	a.Send([]*raftpb.Message{snapOf(1, 2, 9)})
 	soon(t, received.Load)
-	time.Sleep(silence + time.Second)
+	time.Sleep(silence + time.Second) // a plain timeout would end the post meanwhile
 	require.Zero(t, a.sentFail.Load(), "the receiver answers probes")
 
 	frozen.Store(true)

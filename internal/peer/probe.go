@@ -68,7 +68,7 @@ func (l *link) awaitSilence(ctx context.Context, url string) {
 		case <-time.After(l.t.timing.probe):
 		}
 		_, _, err := l.probe(ctx, url)
-		if _, silent := errors.AsType[net.Error](err); !silent { // a refusal is an answer, too
+		if _, silent := errors.AsType[net.Error](err); !silent { // an HTTP error status is an answer, too
 			last = time.Now()
 		}
 	}
