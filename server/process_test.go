@@ -111,21 +111,13 @@ func TestMain_SignalToTheProcessAndToItsGroup(t *testing.T) {
 
 func TestMain_ServesAndStopsWhileTheLogIsNotRead(t *testing.T) {
 	t.Parallel()
-	unread, full, err := os.Pipe()
-	require.NoError(t, err)
-	defer unread.Close()
-	defer full.Close()
-	require.NoError(t, full.SetWriteDeadline(time.Now().Add(time.Second)))
-	_, err = full.Write(make([]byte, 2<<20))
-	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
-
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	url := "http://" + member.FreeAddress(t)
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestProcess$")
 	cmd.Env = append(os.Environ(), processArgs+"=--data-dir="+t.TempDir()+" --listen-peer-urls=http://"+member.FreeAddress(t)+
 		" --listen-client-urls="+url+" --advertise-client-urls="+url)
-	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}, full
+	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}, member.FullPipe(t)
 	require.NoError(t, cmd.Start())
 	served := func(method, body string) bool {
 		res, err := http.Post(url+"/v3/kv/"+method, "application/json", strings.NewReader(body))

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/member"
 )
 
 // programArgs has the arguments with which the test binary runs as the program.
@@ -42,14 +44,7 @@ func TestProgram_ExitsAfterAnErrorAlthoughStderrIsBlocked(t *testing.T) {
 			require.Equal(t, status, exitStatus(t, args, &text))
 			require.Contains(t, text.String(), "nonsense")
 
-			unread, full, err := os.Pipe()
-			require.NoError(t, err)
-			defer unread.Close()
-			defer full.Close()
-			require.NoError(t, full.SetWriteDeadline(time.Now().Add(time.Second)))
-			_, err = full.Write(make([]byte, 2<<20))
-			require.ErrorIs(t, err, os.ErrDeadlineExceeded)
-			require.Equal(t, status, exitStatus(t, args, full))
+			require.Equal(t, status, exitStatus(t, args, member.FullPipe(t)))
 		})
 	}
 }

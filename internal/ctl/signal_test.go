@@ -16,6 +16,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
+	"etcd.alt/test/member"
 )
 
 // toolArgs has the arguments of an etcdctl that is a process of its own.
@@ -135,23 +136,10 @@ func TestSignal_TheSecondOneEndsALock(t *testing.T) {
 // blockedUntilKilled starts a process with a full pipe as stdout. After await has returned, it sends signals until one kills the process.
 func blockedUntilKilled(t *testing.T, cmd *exec.Cmd, await func()) {
 	t.Helper()
-	unread, full, err := os.Pipe()
-	require.NoError(t, err)
-	defer unread.Close()
-	raw, err := full.SyscallConn()
-	require.NoError(t, err)
-	require.NoError(t, raw.Write(func(fd uintptr) bool {
-		for err == nil {
-			_, err = syscall.Write(int(fd), []byte("x"))
-		}
-		return true
-	}))
-	require.Equal(t, syscall.EAGAIN, err)
-	cmd.Stdout = full
+	cmd.Stdout = member.FullPipe(t)
 	settings, err := cmd.StderrPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
-	full.Close()
 	_, err = settings.Read(make([]byte, 1))
 	require.NoError(t, err)
 	done := ended(t, cmd)
