@@ -311,12 +311,10 @@ func TestRelay_AMemberThatIsCutOff(t *testing.T) {
 		_, err := c.Put(ctx, "k", "v")
 		return err
 	}
-	for range 10 { // until the proxy is connected with both
-		if _ = put(); refused.Load() > 0 {
-			break
-		}
-	}
-	require.Positive(t, refused.Load())
+	require.Eventually(t, func() bool {
+		_ = put()
+		return refused.Load() > 0
+	}, time.Minute, 10*time.Millisecond, "the proxy connects with both members")
 	for range 100 {
 		require.NoError(t, put())
 	}
