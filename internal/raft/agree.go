@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -34,28 +36,40 @@ var ErrDiverged = errors.New("raft: this member has committed what the leader do
 // ErrLogLost stops a member that has lost entries which it had acknowledged.
 var ErrLogLost = errors.New("the log was lost")
 
-// maxAsked limits how many times a follower asks a leader for an entry. The limit is needed because a leader
-// does not resend an entry that the follower has acknowledged in the same term.
-const maxAsked = 3
+// maxAsked is the number of ticks in which a follower asks a leader for one entry. The limit is needed because a leader
+// does not resend an entry that the follower has acknowledged in the same term. It does not count appends: the
+// leader repeats its append for each read barrier, so any number of them may precede its answer.
+const maxAsked = 5
 
 // leaderLog is the result of comparing the leader's log with this member's.
 type leaderLog struct {
 	id, term uint64
 	shown    uint64 // entries up to this index were compared, or replaced by the leader's
-	wanted   uint64 // the entry that was asked for last
-	asked    int    // number of requests for wanted
 	agrees   bool   // the leader has all entries that this member has committed
+	request  request
 }
 
-// ask reports whether the leader should be asked for an entry, and counts the attempt. Each
-// answer may lead to an earlier entry.
-func (l *leaderLog) ask(entry uint64) bool {
-	if l.wanted == 0 || entry < l.wanted {
-		l.wanted, l.asked = entry, 0
-	}
-	l.asked++
-	return l.asked <= maxAsked
+// request is a follower's request for the leader's version of an entry.
+type request struct {
+	entry   uint64
+	asked   int    // the number of ticks in which the entry was asked for
+	tick    int64  // the last of these ticks
+	refused uint64 // the lowest index of an append that was refused in that tick
 }
+
+// open reports whether the follower still waits for an entry. An earlier entry begins a new request.
+func (r *request) open(entry uint64, now int64) bool {
+	if r.entry == 0 || entry < r.entry {
+		*r = request{entry: entry}
+	}
+	if r.asked == 0 || r.tick != now {
+		r.asked, r.tick, r.refused = r.asked+1, now, math.MaxUint64
+	}
+	return r.asked <= maxAsked
+}
+
+// abandon ends the wait for the entry.
+func (r *request) abandon() { r.asked = maxAsked + 1 }
 
 // agrees reports whether the leader has all entries that this member has committed, as far as this member has
 // checked. While it returns false, answeredReads holds back the answers to read barriers.
@@ -81,17 +95,29 @@ func (n *Node) examine(m *raftpb.Message, s Status) (*raftpb.Message, error) {
 	n.departure.told = max(n.departure.told, m.GetCommit())
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		// A leader's heartbeat has no higher commit index than this member has acknowledged.
-		if m.GetCommit() > n.log.last() {
-			return nil, fmt.Errorf("raft: member %x knows that this one had the entry %d, and the log ends at %d: %w",
-				m.GetFrom(), m.GetCommit(), n.log.last(), ErrLogLost)
-		}
-		n.leader.agrees = n.leader.agrees || m.GetCommit() >= n.final
+		return n.examineHeartbeat(m, s.Commit)
 	case raftpb.MsgSnap:
 		return n.examineSnapshot(m, s.Commit)
 	case raftpb.MsgApp:
 		return n.examineAppend(m, s.Commit)
 	}
+	return m, nil
+}
+
+func (n *Node) examineHeartbeat(m *raftpb.Message, commit uint64) (*raftpb.Message, error) {
+	// A leader's heartbeat has no higher commit index than this member has acknowledged.
+	if m.GetCommit() > n.log.last() {
+		return nil, fmt.Errorf("raft: member %x knows that this one had the entry %d, and the log ends at %d: %w",
+			m.GetFrom(), m.GetCommit(), n.log.last(), ErrLogLost)
+	}
+	if n.leader.agrees {
+		return m, nil
+	}
+	// In an old copy, the log may end with entries that this leader has replaced since. Raft would commit them.
+	if term, _ := n.log.Term(n.log.last()); m.GetCommit() > commit && term != m.GetTerm() {
+		return heartbeat(m), nil
+	}
+	n.leader.agrees = m.GetCommit() >= n.final
 	return m, nil
 }
 
@@ -101,8 +127,8 @@ func (n *Node) examineSnapshot(m *raftpb.Message, commit uint64) (*raftpb.Messag
 		return nil, n.diverged(m, min(at.GetIndex(), n.final))
 	}
 	if at.GetIndex() <= commit {
-		n.leader.asked = maxAsked // the leader has forgotten the requested entry
-		return heartbeat(m), nil  // raft would acknowledge the commit index
+		n.leader.request.abandon() // the leader has forgotten the requested entry
+		return heartbeat(m), nil   // raft would acknowledge the commit index
 	}
 	// The entries up to the snapshot's index are covered by the state, which is compared when it
 	// is installed.
@@ -117,12 +143,12 @@ func (n *Node) examineAppend(m *raftpb.Message, commit uint64) (*raftpb.Message,
 	prev, entries, l := m.GetIndex(), m.GetEntries(), &n.leader
 	end := prev + uint64(len(entries))
 	if !l.agrees {
-		if data := n.log.lastData(prev); data > l.shown && l.ask(data) {
+		shared := slices.ContainsFunc(entries, n.shares)
+		if data := n.log.lastData(n.log.lastUpTo(prev, m.GetLogTerm())); !shared && data > l.shown && l.request.open(data, n.activity.now) {
 			return n.askFrom(m, data-1), nil
 		}
 		term, err := n.log.Term(prev)
-		compared := n.log.lastData(min(end, n.final)) > prev
-		if prev <= l.shown || compared || err == nil && term == m.GetLogTerm() {
+		if prev <= l.shown || shared || err == nil && term == m.GetLogTerm() {
 			l.shown = max(l.shown, end)
 			l.agrees = end >= n.final
 		}
@@ -162,11 +188,20 @@ func (n *Node) conflict(m *raftpb.Message) uint64 {
 			}
 			return 0
 		}
-		if own := n.log.at(i); own != nil && (own.GetTerm() != e.GetTerm() || own.GetType() != e.GetType() || !bytes.Equal(own.GetData(), e.GetData())) {
+		if own := n.log.at(i); own != nil && !sameEntry(own, e) {
 			return i
 		}
 	}
 	return 0
+}
+
+// shares reports whether an entry of the leader has data and is in this member's log. The two logs are then equal up to it.
+func (n *Node) shares(e *raftpb.Entry) bool {
+	return len(e.GetData()) > 0 && sameEntry(n.log.at(e.GetIndex()), e)
+}
+
+func sameEntry(a, b *raftpb.Entry) bool {
+	return a.GetTerm() == b.GetTerm() && a.GetType() == b.GetType() && bytes.Equal(a.GetData(), b.GetData())
 }
 
 func (n *Node) diverged(m *raftpb.Message, index uint64) error {
@@ -176,7 +211,14 @@ func (n *Node) diverged(m *raftpb.Message, index uint64) error {
 
 // askFrom refuses an append, so that the leader sends the entries after index. Unlike the
 // library's rejections, this one carries a commit index, by which hasForgotten recognizes it.
+//
+// An append that is repeated within a tick gets no answer, because each answer makes the leader send it again.
 func (n *Node) askFrom(m *raftpb.Message, index uint64) *raftpb.Message {
+	r := &n.leader.request
+	if m.GetIndex() >= r.refused {
+		return nil
+	}
+	r.refused = m.GetIndex()
 	term := n.log.proof.term
 	if index >= n.log.prevIndex {
 		term, _ = n.log.Term(index)

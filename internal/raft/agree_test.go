@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -107,6 +108,7 @@ func TestNode_AsksANewLeaderForItsLastEntry(t *testing.T) {
 		require.True(t, refusal.GetReject())
 		require.Equal(t, []uint64{5, 4, 3, 5}, []uint64{refusal.GetIndex(), refusal.GetRejectHint(), refusal.GetLogTerm(), refusal.GetTerm()})
 		require.False(t, n.Status().Agrees)
+		n.Tick()
 	}
 	// This member answered the leader before it restarted.
 	require.NoError(t, n.Step(appendFrom(2, 5, 5, 3, 4, entry(5, 6, ""))))
@@ -125,8 +127,10 @@ func TestNode_SendsNoSnapshotForAnEntryThatItIsAskedFor(t *testing.T) {
 	sent, _, _ := settle(t, n)
 	f := newNode(t, 2, hardState(3, 0, 5), 5, []uint64{1, 2, 3}, entry(3, 2, ""), entry(3, 3, "a"), entry(3, 4, "b"), entry(3, 5, "c"))
 	nodes := map[uint64]*Node{1: n, 2: f}
-	for range 20 {
-		var next []*raftpb.Message
+	for range 30 {
+		n.Tick()
+		f.Tick()
+		next, _, _ := settle(t, n)
 		for _, m := range sent {
 			require.NotEqual(t, raftpb.MsgSnap, m.GetType())
 			if to := nodes[m.GetTo()]; to != nil {
@@ -219,4 +223,64 @@ func TestNode_KeepsSilentAboutEntriesThatComeAgain(t *testing.T) {
 	}
 	require.Equal(t, 1, answered, "only the heartbeat is answered")
 	require.Len(t, responses(sent), 1)
+}
+
+// The leader repeats its first append for each read barrier, until the follower's request arrives.
+func TestNode_ComparesLogsAfterManyRepeatedAppends(t *testing.T) {
+	n := follower(t)
+	for range 100 {
+		require.NoError(t, n.Step(appendFrom(2, 5, 5, 3, 4, entry(5, 6, ""))))
+	}
+	sent, _, _ := settle(t, n)
+	require.False(t, n.Status().Agrees)
+	require.Len(t, responses(sent), 1)
+	require.True(t, responses(sent)[0].GetReject())
+	require.ErrorIs(t, n.Step(appendFrom(2, 5, 4, 3, 4, entry(3, 5, "other"), entry(5, 6, ""))), ErrDiverged)
+}
+
+func TestNode_AcceptsTheFirstAppendWithASharedEntry(t *testing.T) {
+	n := follower(t)
+	require.NoError(t, n.Step(appendFrom(2, 5, 4, 3, 4, entry(3, 5, "c"), entry(5, 6, ""))))
+	sent, _, _ := settle(t, n)
+	require.False(t, responses(sent)[0].GetReject())
+	require.True(t, n.Status().Agrees)
+}
+
+// The number of round trips after an election depends neither on the size nor on the number of entries.
+func TestNode_FollowsANewLeaderAfterFewMessages(t *testing.T) {
+	log := func(size int, tailTerm uint64) (entries []*raftpb.Entry) {
+		for i := uint64(2); i <= 200; i++ {
+			term := uint64(1)
+			if i > 100 {
+				term = tailTerm
+			}
+			entries = append(entries, entry(term, i, fmt.Sprintf("%d %*d", term, size, i)))
+		}
+		return entries
+	}
+	for _, size := range []int{10, leastRepeatBytes} {
+		for name, term := range map[string]uint64{"an older tail": 1, "the same tail": 2, "a newer tail": 3} {
+			t.Run(fmt.Sprintf("%s, %d bytes", name, size), func(t *testing.T) {
+				leader := newNode(t, 1, hardState(3, 0, 100), 100, []uint64{1, 2, 3}, log(size, 2)...)
+				follower := newNode(t, 2, hardState(3, 0, 100), 100, []uint64{1, 2, 3}, log(size, term)...)
+				require.NoError(t, meet(t, leader, follower))
+				require.Equal(t, uint64(201), follower.Status().Applied)
+			})
+		}
+	}
+}
+
+// The leader has replaced entry 5 and got an acknowledgement. Then the follower was restored from an old copy.
+func TestNode_CommitsNoUncomparedEntryForAHeartbeat(t *testing.T) {
+	n := follower(t)
+	require.NoError(t, n.Step(heartbeatFrom(2, 5, 5)))
+	_, applied, _ := settle(t, n)
+	require.Empty(t, applied)
+	require.False(t, n.Status().Agrees)
+
+	n = follower(t)
+	require.NoError(t, n.Step(heartbeatFrom(2, 3, 5)))
+	_, applied, _ = settle(t, n)
+	require.Equal(t, []string{"c"}, applied, "the entry is from this leader")
+	require.True(t, n.Status().Agrees)
 }

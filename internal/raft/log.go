@@ -3,6 +3,7 @@ package raft
 import (
 	"fmt"
 	"slices"
+	"sort"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -144,6 +145,13 @@ func (l *Log) mayHave(index, term uint64) bool {
 	}
 	own, err := l.Term(index)
 	return err != nil || own == term
+}
+
+// lastUpTo returns the highest index at which this log can equal a log that has an entry with this index and term.
+// It skips the entries in memory that have a later term.
+func (l *Log) lastUpTo(index, term uint64) uint64 {
+	later := sort.Search(len(l.entries), func(i int) bool { return l.entries[i].GetTerm() > term })
+	return min(index, l.prevIndex+uint64(later))
 }
 
 // lastData returns the index of the last entry up to index that has data, 0 for none.

@@ -73,7 +73,7 @@ func (n *Node) Releasable(durable uint64) uint64 {
 func (n *Node) show(to uint64) {
 	p := &n.log.proof
 	if p.first() == 0 {
-		return // the follower asks again, and continues without a proof after maxAsked attempts
+		return // the follower asks again, and continues without a proof after maxAsked ticks
 	}
 	s := n.raw.BasicStatus()
 	n.ready = n.gate.pass(n.ready, []*raftpb.Message{{

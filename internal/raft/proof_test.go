@@ -15,7 +15,7 @@ func meet(t *testing.T, leader, follower *Node) error {
 	settle(t, leader)
 	require.NoError(t, leader.Step(vote(2, 1, 4)))
 	sent, _, _ := settle(t, leader)
-	for range 30 {
+	for range 12 {
 		var next []*raftpb.Message
 		for _, m := range sent {
 			to := map[uint64]*Node{1: leader, 2: follower}[m.GetTo()]
@@ -31,7 +31,7 @@ func meet(t *testing.T, leader, follower *Node) error {
 		}
 		sent = next
 	}
-	require.Empty(t, sent, "the members send messages forever")
+	require.Empty(t, sent, "the members need more than six round trips")
 	return nil
 }
 
