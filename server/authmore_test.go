@@ -3,6 +3,7 @@ package server
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -66,6 +67,23 @@ func TestAuditLog_NamesTheUsersOfClusterChanges(t *testing.T) {
 		if strings.HasSuffix(r.RPC, "/Compact") || strings.Contains(r.RPC, "Cluster/Member") {
 			assert.NotEmpty(t, r.User, line)
 		}
+	}
+}
+
+func TestAuditLog_NamesLeases(t *testing.T) {
+	c := authConfig(t)
+	c.AuditLog = filepath.Join(t.TempDir(), "audit.json")
+	m := start(t, c)
+	anon := somebody{t, dial(t, m), ""}
+	id := must[pb.LeaseGrantResponse](anon, "Lease/LeaseGrant", &pb.LeaseGrantRequest{TTL: 100}).ID
+	must[pb.TxnResponse](anon, "KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{
+		putOp(&pb.PutRequest{Key: []byte("a"), Lease: id}), putOp(&pb.PutRequest{Key: []byte("b")}),
+	}})
+	require.NoError(t, m.Close())
+	written, err := os.ReadFile(c.AuditLog)
+	require.NoError(t, err)
+	for _, method := range []string{"LeaseGrant", "Txn"} {
+		require.Regexp(t, fmt.Sprintf(`/%s".*"lease":%d,`, method, id), string(written))
 	}
 }
 

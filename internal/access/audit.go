@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"time"
@@ -21,8 +22,9 @@ import (
 type auditedCall struct {
 	cached *cachedAuth // the result of the access check
 
-	mu     sync.Mutex // guards record: the call may end while its handler fills it in
+	mu     sync.Mutex // guards the fields below: the call may end while its handler fills in the record
 	record audit.Record
+	log    *audit.Log // the log that has got the record; nil until the call has ended
 }
 
 // authenticatePath is the only method that is audited although it has no access rules.
@@ -93,10 +95,16 @@ func (m *auditedCall) noteUser(user string) {
 
 // AuditRequest adds the keys, lease and names of a request to the call's audit record. It
 // always returns true, for use in conditions.
+//
+// If the client has cancelled the call, the record was written without them. The request may still take effect, so the
+// record is written again.
 func AuditRequest(a CallInfo, r any) bool {
 	if m, ok := a.UserData().(*auditedCall); ok {
 		m.mu.Lock()
 		describeRequest(&m.record, r)
+		if m.log != nil {
+			m.log.Note(m.record)
+		}
 		m.mu.Unlock()
 	}
 	return true
@@ -127,9 +135,9 @@ func (g *Guard) AuditWatch(a CallInfo, r *pb.WatchCreateRequest, err error) {
 func (g *Guard) Ended(_ string, mark any, code codes.Code) {
 	if m, ok := mark.(*auditedCall); ok {
 		m.mu.Lock()
-		one := m.record
-		m.mu.Unlock()
-		g.finish(&one, code)
+		defer m.mu.Unlock()
+		m.log = g.c.Audit
+		g.finish(&m.record, code)
 	}
 }
 
@@ -147,7 +155,7 @@ func describeRequest(to *audit.Record, r any) {
 		to.AddKeys(r.GetKey(), r.GetRangeEnd())
 	case *pb.PutRequest:
 		to.AddKeys(r.GetKey(), nil)
-		to.Lease = r.GetLease()
+		to.Lease = cmp.Or(to.Lease, r.GetLease())
 	case *pb.DeleteRangeRequest:
 		to.AddKeys(r.GetKey(), r.GetRangeEnd())
 	case *pb.TxnRequest:

@@ -12,17 +12,21 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 )
 
 // Lines that were lost because of a full disk are counted, as documented.
 func TestFullDisk_LostLinesAreCounted(t *testing.T) {
-	l, err := Open("/dev/full", nil)
+	core, logs := observer.New(zap.WarnLevel)
+	l, err := Open("/dev/full", zap.New(core))
 	require.NoError(t, err)
 	for range 10 {
 		l.Note(Record{RPC: "/a/b", Verdict: "OK"})
 	}
 	require.Error(t, l.Close())
 	require.EqualValues(t, 10, l.Dropped(), "ten records are in no file")
+	require.Equal(t, 1, logs.FilterField(zap.Uint64("dropped-total", 10)).Len(), "the metrics are gone after a stop")
 }
 
 // After a partial write the next record starts on a new line.

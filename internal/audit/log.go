@@ -108,6 +108,7 @@ func (l *Log) Dropped() uint64 { return l.dropped.Load() }
 func (l *Log) Close() error {
 	l.once.Do(func() { close(l.stop) })
 	l.done.Wait()
+	defer l.reportDropped()
 	if l.file == nil {
 		return nil
 	}
@@ -186,11 +187,16 @@ func (l *Log) tend() {
 			return
 		}
 	}
+	l.reportDropped()
+	l.failing = false
+}
+
+// reportDropped logs the number of records that were dropped since the last report.
+func (l *Log) reportDropped() {
 	if n := l.dropped.Load(); n != l.told {
 		l.logger.Warn("dropped records of the audit log", zap.Uint64("dropped", n-l.told), zap.Uint64("dropped-total", n))
 		l.told = n
 	}
-	l.failing = false
 }
 
 // current reports whether the path still refers to the open file.

@@ -52,6 +52,7 @@ func (s *Service) beginGrant(c *rpc.Call, id, ttl int64, caughtUp bool) {
 	// The log gets the TTL that is granted. Otherwise a replay with a lower election timeout would shorten the lease.
 	if least := s.c.Machine.MinTTL(); err == nil && (id == 0 || ttl < least) {
 		r := etcdserverpb.LeaseGrantRequest{ID: cmp.Or(id, s.newLeaseID()), TTL: max(ttl, least)}
+		access.AuditRequest(c, &r)
 		payload, err = r.MarshalVT()
 	}
 	if err != nil {
