@@ -151,13 +151,19 @@ func (s *spot) send(messages []*raftpb.Message) {
 			return
 		}
 		to, snap := s.r.sites[m.GetTo()-1], m.GetType() == raftpb.MsgSnap
+		copies := 1
+		if m.GetType() == raftpb.MsgHeartbeatResp && !s.core.Status().Agrees {
+			copies += s.r.rng.IntN(8) // as under many reads: each barrier causes such a response
+		}
 		s.r.clock.after(s.r.between(100*time.Microsecond, time.Millisecond), func() {
 			ok := s.cut == 0 && to.cut == 0 && to.up
 			if ok && snap {
 				ok = s.up && s.carry(to, m.GetSnapshot().GetMetadata())
 			}
 			if ok {
-				to.receive(data)
+				for range copies {
+					to.receive(data)
+				}
 			}
 			s.after(0, func() {
 				if snap {

@@ -117,6 +117,10 @@ func (r *run) start() error {
 	}, (*stages)(r))
 	r.say("start: durable %d, log %d", r.data.Applied.Index, r.last())
 	for i := 0; ; i++ {
+		// The commit index on disk may be older than acknowledged writes, so a read must wait for the replay.
+		if err := r.read(); err != nil {
+			return err
+		}
 		if err := r.turn(); err != nil {
 			return err
 		}
@@ -276,8 +280,11 @@ func (w *write) Done(result any, err error) {
 	w.say("request %d: revision %d", w.id, res.Revision)
 }
 
-// read requests a read barrier.
+// read requests a read barrier. If the member permits reads without one, it checks that state, too.
 func (r *run) read() error {
+	if now := r.machine.View().Keys.Revision; r.core.CanReadLocally() && now < r.acknowledged {
+		return fmt.Errorf("a read sees revision %d without a barrier, after revision %d was acknowledged", now, r.acknowledged)
+	}
 	r.open++
 	return r.core.Read(&query{r, r.acknowledged, false})
 }

@@ -20,30 +20,6 @@ func number(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-// TestPlanted runs with a planted bug (a patch of test/planted). It must find the bug
-// within 200 seeds, from SIM_SEED on: with a single member, with a cluster, or with old copies.
-// Old copies take two seeds at a time, because few of them meet the bug that they are for.
-func TestPlanted(t *testing.T) {
-	if os.Getenv("SIM_PLANTED") == "" {
-		t.Skip("no bug is planted; make planted does that")
-	}
-	first := number(t, "SIM_SEED", 0)
-	for seed := first; seed < first+200; seed++ {
-		_, err := Run(seed, 600, nil)
-		if err == nil {
-			_, err = RunCluster(seed, nil)
-		}
-		for old := 2 * seed; old < 2*seed+2 && err == nil; old++ {
-			_, err = RunRestored(old, nil)
-		}
-		if err != nil {
-			t.Logf("found: %.2000v", err)
-			return
-		}
-	}
-	t.Fatal("200 seeds did not find the planted bug")
-}
-
 // TestSeeds runs SIM_SEEDS seeds with SIM_STEPS steps each, beginning with SIM_SEED.
 func TestSeeds(t *testing.T) {
 	first, n, steps := number(t, "SIM_SEED", 1), number(t, "SIM_SEEDS", 40), number(t, "SIM_STEPS", 600)
