@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -36,40 +35,14 @@ var ErrDiverged = errors.New("raft: this member has committed what the leader do
 // ErrLogLost stops a member that has lost entries which it had acknowledged.
 var ErrLogLost = errors.New("the log was lost")
 
-// maxAsked is the number of ticks in which a follower asks a leader for one entry. The limit is needed because a leader
-// does not resend an entry that the follower has acknowledged in the same term. It does not count appends: the
-// leader repeats its append for each read barrier, so any number of them may precede its answer.
-const maxAsked = 5
-
 // leaderLog is the result of comparing the leader's log with this member's.
 type leaderLog struct {
 	id, term uint64
 	shown    uint64 // entries up to this index were compared, or replaced by the leader's
+	acked    uint64 // the leader has this member's acknowledgement up to this index, possibly from before a restart
 	agrees   bool   // the leader has all entries that this member has committed
 	request  request
 }
-
-// request is a follower's request for the leader's version of an entry.
-type request struct {
-	entry   uint64
-	asked   int    // the number of ticks in which the entry was asked for
-	tick    int64  // the last of these ticks
-	refused uint64 // the lowest index of an append that was refused in that tick
-}
-
-// open reports whether the follower still waits for an entry. An earlier entry begins a new request.
-func (r *request) open(entry uint64, now int64) bool {
-	if r.entry == 0 || entry < r.entry {
-		*r = request{entry: entry}
-	}
-	if r.asked == 0 || r.tick != now {
-		r.asked, r.tick, r.refused = r.asked+1, now, math.MaxUint64
-	}
-	return r.asked <= maxAsked
-}
-
-// abandon ends the wait for the entry.
-func (r *request) abandon() { r.asked = maxAsked + 1 }
 
 // agrees reports whether the leader has all entries that this member has committed, as far as this member has
 // checked. While it returns false, answeredReads holds back the answers to read barriers.
@@ -110,14 +83,14 @@ func (n *Node) examineHeartbeat(m *raftpb.Message, commit uint64) (*raftpb.Messa
 		return nil, fmt.Errorf("raft: member %x knows that this one had the entry %d, and the log ends at %d: %w",
 			m.GetFrom(), m.GetCommit(), n.log.last(), ErrLogLost)
 	}
-	if n.leader.agrees {
+	l := &n.leader
+	l.acked = max(l.acked, m.GetCommit())
+	// In an old copy, the log may end with entries that this leader has replaced since. Raft would commit them.
+	if term, _ := n.log.Term(n.log.last()); m.GetCommit() > max(commit, l.shown) && term != m.GetTerm() {
+		m.Commit = nil
 		return m, nil
 	}
-	// In an old copy, the log may end with entries that this leader has replaced since. Raft would commit them.
-	if term, _ := n.log.Term(n.log.last()); m.GetCommit() > commit && term != m.GetTerm() {
-		return heartbeat(m), nil
-	}
-	n.leader.agrees = m.GetCommit() >= n.final
+	l.agrees = l.agrees || m.GetCommit() >= n.final
 	return m, nil
 }
 
@@ -129,6 +102,11 @@ func (n *Node) examineSnapshot(m *raftpb.Message, commit uint64) (*raftpb.Messag
 	if at.GetIndex() <= commit {
 		n.leader.request.abandon() // the leader has forgotten the requested entry
 		return heartbeat(m), nil   // raft would acknowledge the commit index
+	}
+	// If the log has the snapshot's last entry, raft installs nothing, and commits the log without a comparison. The
+	// leader's next append begins that comparison.
+	if term, err := n.log.Term(at.GetIndex()); err == nil && term == at.GetTerm() && !n.leader.agrees && n.leader.request.entry == 0 {
+		return heartbeat(m), nil
 	}
 	// The entries up to the snapshot's index are covered by the state, which is compared when it
 	// is installed.
@@ -144,8 +122,9 @@ func (n *Node) examineAppend(m *raftpb.Message, commit uint64) (*raftpb.Message,
 	end := prev + uint64(len(entries))
 	if !l.agrees {
 		shared := slices.ContainsFunc(entries, n.shares)
-		if data := n.log.lastData(n.log.lastUpTo(prev, m.GetLogTerm())); !shared && data > l.shown && l.request.open(data, n.activity.now) {
-			return n.askFrom(m, data-1), nil
+		data := n.log.lastData(n.log.lastUpTo(prev, m.GetLogTerm()))
+		if !shared && data > max(l.shown, l.acked) && l.request.open(data, n.activity.now) {
+			return n.ask(m), nil
 		}
 		term, err := n.log.Term(prev)
 		if prev <= l.shown || shared || err == nil && term == m.GetLogTerm() {
@@ -174,7 +153,7 @@ func (n *Node) examineAppend(m *raftpb.Message, commit uint64) (*raftpb.Message,
 // conflict returns the index of an entry that contradicts the log, 0 for none. Entries above
 // the commit index may have another term; raft replaces them.
 func (n *Node) conflict(m *raftpb.Message) uint64 {
-	if prev := m.GetIndex(); prev <= n.final && !n.log.mayHave(prev, m.GetLogTerm()) {
+	if prev := m.GetIndex(); prev <= max(n.final, n.leader.acked) && !n.log.mayHave(prev, m.GetLogTerm()) {
 		return prev
 	}
 	for _, e := range m.GetEntries() {
@@ -207,31 +186,6 @@ func sameEntry(a, b *raftpb.Entry) bool {
 func (n *Node) diverged(m *raftpb.Message, index uint64) error {
 	return fmt.Errorf("%w (member %x, which leads in the term %d, has another entry %d; this member has committed %d)",
 		ErrDiverged, m.GetFrom(), m.GetTerm(), index, n.final)
-}
-
-// askFrom refuses an append, so that the leader sends the entries after index. Unlike the
-// library's rejections, this one carries a commit index, by which hasForgotten recognizes it.
-//
-// An append that is repeated within a tick gets no answer, because each answer makes the leader send it again.
-func (n *Node) askFrom(m *raftpb.Message, index uint64) *raftpb.Message {
-	r := &n.leader.request
-	if m.GetIndex() >= r.refused {
-		return nil
-	}
-	r.refused = m.GetIndex()
-	term := n.log.proof.term
-	if index >= n.log.prevIndex {
-		term, _ = n.log.Term(index)
-	}
-	n.answer(m, &raftpb.Message{Index: m.Index, Reject: proto.Bool(true), RejectHint: proto.Uint64(index), LogTerm: proto.Uint64(term), Commit: proto.Uint64(n.final)})
-	return heartbeat(m)
-}
-
-// hasForgotten reports whether a message is a refusal by askFrom for an entry that this leader
-// has forgotten. The library would send a snapshot, which the follower does not need.
-func (n *Node) hasForgotten(m *raftpb.Message) bool {
-	first := n.log.prevIndex
-	return m.GetReject() && m.GetRejectHint() < first && m.GetCommit() >= first
 }
 
 // answer answers an append in place of the library.

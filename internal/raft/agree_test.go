@@ -277,10 +277,28 @@ func TestNode_CommitsNoUncomparedEntryForAHeartbeat(t *testing.T) {
 	_, applied, _ := settle(t, n)
 	require.Empty(t, applied)
 	require.False(t, n.Status().Agrees)
+	require.NoError(t, n.Step(heartbeatFrom(2, 5, 4)))
+	require.NoError(t, n.Step(heartbeatFrom(2, 5, 5)))
+	require.EqualValues(t, 4, n.Status().Commit)
 
 	n = follower(t)
 	require.NoError(t, n.Step(heartbeatFrom(2, 3, 5)))
 	_, applied, _ = settle(t, n)
 	require.Equal(t, []string{"c"}, applied, "the entry is from this leader")
 	require.True(t, n.Status().Agrees)
+}
+
+func TestNode_CommitsNoUncomparedEntryForASnapshot(t *testing.T) {
+	n := follower(t)
+	snapshot := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(5),
+		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(5), Term: proto.Uint64(3), ConfState: n.conf}}}
+	require.NoError(t, n.Step(snapshot))
+	require.NoError(t, n.Step(appendFrom(2, 5, 5, 3, 5, entry(5, 6, ""))))
+	sent, applied, _ := settle(t, n)
+	require.Empty(t, applied)
+	require.True(t, responses(sent)[0].GetReject())
+
+	require.NoError(t, n.Step(snapshot))
+	_, applied, _ = settle(t, n)
+	require.Equal(t, []string{"c"}, applied, "a leader without a proof can only answer with another snapshot")
 }

@@ -10,7 +10,7 @@
 //   - the rule that no message is sent before its term is on disk (gate.go). The library sends
 //     votes and appends of a new term at once. A member that forgets its vote in a power cut
 //     could then win or grant the same term twice;
-//   - a comparison of each leader's log with the log of this member (agree.go).
+//   - a comparison of each leader's log with the log of this member (agree.go, request.go).
 //     After a restore from an old copy, a member may have committed entries that
 //     the cluster does not have, and the library would not notice;
 //   - the commit index at start is never below the applied index of the store;

@@ -247,7 +247,9 @@ func (n *Node) Step(m *raftpb.Message) error {
 			return err
 		}
 	case raftpb.MsgAppResp:
-		delete(n.repeats, m.GetFrom())
+		if !m.GetReject() { // after a lost append, all appends behind it are rejected
+			delete(n.repeats, m.GetFrom())
+		}
 		if n.exceeds(m, s) {
 			return nil
 		}

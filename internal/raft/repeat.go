@@ -13,7 +13,7 @@ const (
 	longestRepeatPause = 8
 )
 
-// repeats has the last large append to each member, until the member answers it or the append is reported as lost.
+// repeats has the last large append to each member, until the member accepts one or the append is reported as lost.
 type repeats map[uint64]sentAppend
 
 type sentAppend struct {
