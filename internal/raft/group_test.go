@@ -156,3 +156,18 @@ func TestGroup_TheProofIsComparedWithAnUncommittedEntry(t *testing.T) {
 		})
 	}
 }
+
+// The follower has acknowledged the entry before its restart. The leader has not committed it, so no heartbeat says that.
+func TestGroup_AnUnansweredRequestEndsInTimeBehindLargeAppends(t *testing.T) {
+	g, log := newGroup(t), history("a", 200, 20000)
+	leader, follower := g.start(1, 3, 5, log), g.start(2, 3, 9, log[:8])
+	g.hold = func(*raftpb.Message) bool { return follower.LastIndex() > 9 }
+	g.elect()
+	g.hold = nil
+	g.start(2, 4, 9, log[:follower.LastIndex()-1])
+	leader.ReportUnreachable(2)
+	for range maxAsked + 1 {
+		g.tick()
+	}
+	require.EqualValues(t, 201, leader.Status().Commit)
+}

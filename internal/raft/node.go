@@ -247,7 +247,7 @@ func (n *Node) Step(m *raftpb.Message) error {
 			return err
 		}
 	case raftpb.MsgAppResp:
-		if !m.GetReject() { // after a lost append, all appends behind it are rejected
+		if !m.GetReject() || isRequest(m) { // after a lost append, all appends behind it are rejected
 			delete(n.repeats, m.GetFrom())
 		}
 		if n.exceeds(m, s) {

@@ -13,7 +13,8 @@ const (
 	longestRepeatPause = 8
 )
 
-// repeats has the last large append to each member, until the member accepts one or the append is reported as lost.
+// repeats has the last large append to each member, until the member accepts one or asks for an entry, or the
+// append is reported as lost.
 type repeats map[uint64]sentAppend
 
 type sentAppend struct {

@@ -35,7 +35,7 @@ func (r *request) open(entry uint64, now int64) bool {
 func (r *request) abandon() { r.asked = maxAsked + 1 }
 
 // ask refuses an append, so that the leader sends the requested entry. Unlike the
-// library's rejections, this one carries a commit index, by which hasForgotten recognizes it.
+// library's rejections, this one carries a commit index, by which isRequest recognizes it.
 //
 // An append that is repeated within a tick gets no answer, because each answer makes the leader send it again.
 func (n *Node) ask(m *raftpb.Message) *raftpb.Message {
@@ -52,11 +52,14 @@ func (n *Node) ask(m *raftpb.Message) *raftpb.Message {
 	return heartbeat(m)
 }
 
-// hasForgotten reports whether a message is a refusal by ask for an entry that this leader has forgotten. The library
+// isRequest reports whether the response to an append is a refusal by ask.
+func isRequest(m *raftpb.Message) bool { return m.GetReject() && m.GetCommit() != 0 }
+
+// hasForgotten reports whether a message is a request for an entry that this leader has forgotten. The library
 // would send a snapshot. The follower needs none if it has committed all forgotten entries, or has the entry of the proof.
 func (n *Node) hasForgotten(m *raftpb.Message) bool {
 	wanted, forgotten := m.GetRejectHint()+1, n.log.prevIndex
-	if !m.GetReject() || m.GetCommit() == 0 || wanted > forgotten {
+	if !isRequest(m) || wanted > forgotten {
 		return false
 	}
 	return m.GetCommit() >= forgotten || n.log.proof.first() != 0 && wanted >= n.log.proof.first()
