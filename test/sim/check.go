@@ -75,6 +75,13 @@ func (c *Cluster) checkApplied(h *host) {
 	}
 }
 
+// hashed identifies the records of a hash. A compaction that leaves no key hashes other records than a request
+// at its revision; see mvcc.Hash.Disputed.
+type hashed struct {
+	revision, compacted int64
+	disputed            bool
+}
+
 // checkHash compares a member's hash with those of other members at the same revision and
 // compacted revision.
 func (c *Cluster) checkHash(h *host) {
@@ -84,12 +91,12 @@ func (c *Cluster) checkHash(h *host) {
 		c.fail(fmt.Errorf("host %d: hash at revision %d: %w", h.id, view.Revision, err))
 		return
 	}
-	at := [2]int64{view.Revision, got.Compacted}
+	at := hashed{view.Revision, got.Compacted, got.Disputed}
 	if want, ok := c.hashes[at]; ok && want != got.Hash {
-		c.fail(fmt.Errorf("host %d has the hash %d at revision %d, compacted at %d, and another has %d", h.id, got.Hash, at[0], at[1], want))
+		c.fail(fmt.Errorf("host %d has the hash %d at revision %d, compacted at %d, and another has %d", h.id, got.Hash, at.revision, at.compacted, want))
 	}
 	c.hashes[at] = got.Hash
-	c.note(noteHash, h.id, uint64(at[0]), uint64(got.Hash))
+	c.note(noteHash, h.id, uint64(at.revision), uint64(got.Hash))
 }
 
 // checkStatus checks a member's raft status: each term must have at most one leader.

@@ -113,7 +113,7 @@ type Cluster struct {
 	active      int  // active faults
 
 	model    *Model // applies each entry when the first member does
-	hashes   map[[2]int64]uint32
+	hashes   map[hashed]uint32
 	leaders  map[uint64]uint64     // by term
 	leader   uint64                // the ID of the current leader
 	tails    map[wal.Position]bool // every position at which a log has ended
@@ -187,7 +187,7 @@ func useSeed(seed uint64) (end func()) {
 func newCluster(seed uint64, trace io.Writer) *Cluster {
 	c := &Cluster{
 		seed: seed, rng: rand.New(rand.NewPCG(seed, 0xc1a5)), dice: rand.New(rand.NewPCG(seed, 0x3a7c)), lots: rand.New(rand.NewPCG(seed, 0xa074)), archiveRand: rand.New(rand.NewPCG(seed, 0xa8c4)), trace: trace, hash: fnv.New64a(),
-		model: NewModel(), byID: map[uint64]*host{}, hashes: map[[2]int64]uint32{}, leaders: map[uint64]uint64{}, tails: map[wal.Position]bool{}, decided: map[uint64]decision{}, promised: map[int64]promise{},
+		model: NewModel(), byID: map[uint64]*host{}, hashes: map[hashed]uint32{}, leaders: map[uint64]uint64{}, tails: map[wal.Position]bool{}, decided: map[uint64]decision{}, promised: map[int64]promise{},
 		out: Tally{Faults: map[string]int{}},
 	}
 	c.network = newNetwork(c)
