@@ -64,3 +64,32 @@ func TestOpen_AppendsNoSecondFooter(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, size, after.Size())
 }
+
+func TestOpen_RefusesATransactionWithoutItsLastRecord(t *testing.T) {
+	r := newRig(t, 1)
+	r.needed = []Record{{Revision: Revision{1, 0}}, {Revision: Revision{1, 1}}}
+	r.log.Append(r.needed[:1])
+	require.NoError(t, r.log.Flush())
+	require.NoError(t, r.log.Close(false))
+	require.ErrorContains(t, New(r.options()).Open(r.newest), segmentName(1)+" is damaged")
+}
+
+// Open compares only the newest index with its records. In older segments, the checksum is the only protection.
+func TestOpen_RebuildsADamagedIndex(t *testing.T) {
+	r := newRig(t, 1)
+	for range 2 {
+		r.append(3)
+		require.NoError(t, r.log.Flush())
+		require.NoError(t, r.log.Seal())
+	}
+	whole, oldest := r.fs, r.log.mu.now.parts[0]
+	require.NoError(t, r.log.Close(true))
+	for i := range int64(entryBytes*len(oldest.entries) + footerBytes) {
+		r.fs = whole.KillImage()
+		require.NoError(t, r.fs.Flip(oldest.path, oldest.end+i, 1))
+		require.ErrorContains(t, Verify(r.fs, oldest.path, nil), oldest.path, "byte %d", i)
+		r.open()
+		r.check()
+		r.verify()
+	}
+}

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"bytes"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -35,4 +36,17 @@ func TestWriter_LeavesValuesUnchanged(t *testing.T) {
 	}
 	require.NoError(t, w.sync())
 	require.True(t, bytes.Equal(want, file.written))
+}
+
+// failedWriteback is a file on which SyncTo fails.
+type failedWriteback struct{ vfs.File }
+
+func (failedWriteback) SyncTo(int64) (bool, error) { return false, syscall.EIO }
+
+// Linux reports an error of writeback only once, so the next sync may succeed.
+func TestWriter_ReturnsAnErrorOfWriteback(t *testing.T) {
+	w, err := create(vfs.NewMem(), "segment", 1, 0)
+	require.NoError(t, err)
+	w.file = failedWriteback{w.file}
+	require.ErrorIs(t, w.add(&Record{Revision: Revision{Main: 1}, Value: make([]byte, startBytes)}), syscall.EIO)
 }
