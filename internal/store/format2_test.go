@@ -266,3 +266,25 @@ func TestFormat2_CopyEndsOnAFullDisk(t *testing.T) {
 	fs.SetCapacity(0) // Close writes the index of a segment
 	require.NoError(t, s.Close())
 }
+
+// A move deletes whole transactions from the engine, so a full segment must not end within one.
+func TestFormat2_MoveKeepsTransactionsWhole(t *testing.T) {
+	o := Options{FS: disk.New(), Dir: testDir, SegmentBytes: 100, DisableAutomaticCompactions: true, InEngine: true}
+	s, err := Open(o)
+	require.NoError(t, err)
+	b := s.NewBatch()
+	for i := range int64(15) {
+		b.SetRecord(Revision{Main: 1 + i/5, Sub: i % 5}, false, fmt.Appendf(nil, "%040d", i), nil)
+	}
+	require.NoError(t, b.Commit())
+	want := scan(t, s.Records(Revision{}, Revision{}))
+	require.NoError(t, s.Close())
+
+	o.InEngine = false
+	s, err = Open(o)
+	require.NoError(t, err)
+	require.NoError(t, s.tidy())
+	require.False(t, s.inEngine.Load())
+	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
+	require.NoError(t, s.Close())
+}
