@@ -382,3 +382,25 @@ func TestOnARealDisk(t *testing.T) {
 	require.Equal(t, Position{5000, 1}, r.Prev)
 	require.Len(t, r.Entries, 1)
 }
+
+// The new segment records where the old one ends. After another batch in the old one, Open would refuse the log.
+func TestAppend_FailedSyncOfTheDirectoryIsFinal(t *testing.T) {
+	fs := disk.New()
+	l, err := Create(testOptions(fs), Position{}, nil)
+	require.NoError(t, err)
+	appendSynced(t, l, Batch{Entries: entries(1, 1, 1)})
+	fs.Inject(func(op disk.Op, _ string) error {
+		if op == disk.OpSyncDir {
+			return syscall.EIO
+		}
+		return nil
+	})
+	require.ErrorIs(t, l.Append(Batch{Entries: entries(2, 200, 1)}), syscall.EIO)
+	fs.Inject(nil)
+	require.ErrorIs(t, l.Append(Batch{Entries: entries(2, 2, 1)}), syscall.EIO)
+	require.ErrorIs(t, l.Close(), syscall.EIO)
+
+	_, r, err := Open(testOptions(fs))
+	require.NoError(t, err)
+	require.Len(t, r.Entries, 1)
+}
