@@ -6,10 +6,12 @@ import (
 	"compress/gzip"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -135,30 +137,13 @@ func TestReceiveDatabase_SnapshotOfUpstream(t *testing.T) {
 
 // Watchers end if the field Made of their user changes, and tokens if the field Changed passes them.
 func TestReceiveDatabase_KeepsWhatIsKnownOfUsers(t *testing.T) {
-	m, database := recorded(t)
-	// member returns a state that has applied the requests after the recorded snapshot.
-	member := func(requests ...*pb.InternalRaftRequest) *State {
-		at := m.GetSnapshot().GetMetadata()
-		s := joining(t, 0x3724874163cc48c8, m.GetTo())
-		require.NoError(t, s.ReceiveDatabase(at, bytes.NewReader(database)))
-		require.NoError(t, s.Install(at))
-		for i, r := range requests {
-			r.Header = &pb.RequestHeader{ID: 1}
-			data, err := r.MarshalVT()
-			require.NoError(t, err)
-			entry := &raftpb.Entry{Index: proto.Uint64(at.GetIndex() + 1 + uint64(i)), Term: at.Term, Data: data}
-			_, _, err = s.Apply([]*raftpb.Entry{entry}, func(uint64) bool { return true }, func(_ uint64, _ any, err error) { require.NoError(t, err) })
-			require.NoError(t, err)
-		}
-		return s
-	}
 	add := func(name, hash string) *pb.InternalRaftRequest {
 		return &pb.InternalRaftRequest{AuthUserAdd: &pb.AuthUserAddRequest{Name: name, HashedPassword: hash}}
 	}
 	known := []*pb.InternalRaftRequest{add("alice", "AAAA"), add("bob", "BBBB"), add("carol", "CCCC")}
 	// catchUp returns the users of a member before and after a snapshot with the missed requests.
 	catchUp := func(missed ...*pb.InternalRaftRequest) (before, after *auth.View) {
-		leader, follower := member(slices.Concat(known, missed)...), member(known...)
+		leader, follower := installed(t, slices.Concat(known, missed)...), installed(t, known...)
 		before = follower.View().Auth
 		at, err := leader.Checkpoint()
 		require.NoError(t, err)
@@ -202,4 +187,65 @@ func TestStopCopies_EndsTheConversionsOfSnapshots(t *testing.T) {
 	receiver.Data.StopCopies()
 	require.ErrorIs(t, receiver.ReceiveDatabase(at, bytes.NewReader(database)), errs.Stopped)
 	require.Error(t, receiver.Install(at), "no part of the state is left")
+}
+
+// installed returns a state that has applied the requests after the recorded snapshot.
+func installed(t *testing.T, requests ...*pb.InternalRaftRequest) *State {
+	t.Helper()
+	m, database := recorded(t)
+	at := m.GetSnapshot().GetMetadata()
+	s := joining(t, 0x3724874163cc48c8, m.GetTo())
+	require.NoError(t, s.ReceiveDatabase(at, bytes.NewReader(database)))
+	require.NoError(t, s.Install(at))
+	for i, r := range requests {
+		r.Header = &pb.RequestHeader{ID: 1}
+		data, err := r.MarshalVT()
+		require.NoError(t, err)
+		entry := &raftpb.Entry{Index: proto.Uint64(at.GetIndex() + 1 + uint64(i)), Term: at.Term, Data: data}
+		_, _, err = s.Apply([]*raftpb.Entry{entry}, func(uint64) bool { return true }, func(_ uint64, _ any, err error) { require.NoError(t, err) })
+		require.NoError(t, err)
+	}
+	return s
+}
+
+func putRequest(key, value string) *pb.InternalRaftRequest {
+	return &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(key), Value: []byte(value)}}
+}
+
+// The sender has applied the newest records itself, so they do not depend on the conversion.
+func TestReceiveDatabase_KeepsAllRecords(t *testing.T) {
+	requests := []*pb.InternalRaftRequest{putRequest("new/large", strings.Repeat("x", 1<<20))} // more than a batch of the conversion
+	for i := range 100 {
+		requests = append(requests, putRequest(fmt.Sprint("new/", i%10), fmt.Sprint(i)))
+	}
+	requests = append(requests, &pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("new/3"), RangeEnd: []byte("new/7")}})
+	sender, receiver := installed(t, requests...), joining(t, 0x3724874163cc48c8, 5)
+	at, err := sender.Checkpoint()
+	require.NoError(t, err)
+	_, sent, err := sender.OpenDatabase(at, "3.7.0")
+	require.NoError(t, err)
+	require.NoError(t, receiver.ReceiveDatabase(at, sent))
+	require.NoError(t, sent.Close())
+	require.NoError(t, receiver.Install(at))
+
+	want, err := sender.View().Keys.Hash(0)
+	require.NoError(t, err)
+	got, err := receiver.View().Keys.Hash(0)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}
+
+func TestInstall_KeepsTheStateIfTheSnapshotHasAnotherHistory(t *testing.T) {
+	sender, receiver := installed(t, putRequest("k", "other"), putRequest("k", "later")), installed(t, putRequest("k", "own"))
+	at, err := sender.Checkpoint()
+	require.NoError(t, err)
+	sent, err := sender.Open(at)
+	require.NoError(t, err)
+	require.NoError(t, receiver.Receive(at, sent))
+	require.NoError(t, sent.Close())
+
+	view, inForce := receiver.View(), receiver.Data.Store()
+	require.ErrorIs(t, receiver.Install(at), ErrForked)
+	require.Same(t, view, receiver.View())
+	require.Same(t, inForce, receiver.Data.Store())
 }
