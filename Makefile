@@ -76,7 +76,7 @@ SEEDS    ?= 500
 CLUSTERS ?= $(SEEDS)
 SEED     ?= 1
 sim: ## the simulator: SEEDS members alone, CLUSTERS clusters, and as many with old copies, from SEED on
-	SIM_SEEDS=$(SEEDS) SIM_CLUSTERS=$(CLUSTERS) SIM_RESTORED=$(CLUSTERS) SIM_TWICE=50 SIM_SEED=$(SEED) $(GO) test ./test/sim -run 'TestSeeds|TestClusters|TestRestored_Members' -count=1 -v -timeout 10h
+	./scripts/sim $(SEED) $(SEEDS) $(CLUSTERS)
 
 IMAGES ?= 5000
 images: ## the disks that IMAGES power cuts leave of a loaded member
