@@ -153,7 +153,8 @@ func Clear(fs vfs.FS, dir string) error {
 }
 
 // Create makes an empty log. Its first entry will follow start. hs is the HardState in force;
-// nil means a zero HardState. Directory, segment and HardState are durable when Create returns.
+// nil means a zero HardState. Segment and HardState are durable when Create returns. So is the directory if Create
+// makes it; otherwise the caller must have synced its parents.
 // hs.Commit must not be above start.Index. Create refuses a directory that has a log, with
 // ErrNotEmpty.
 func Create(o Options, start Position, hs *raftpb.HardState) (*Log, error) {
