@@ -15,6 +15,7 @@ import (
 
 	"etcd.alt/internal/archive"
 	"etcd.alt/internal/auth"
+	"etcd.alt/internal/lease"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/store"
 	"etcd.alt/test/sim/disk"
@@ -287,7 +288,7 @@ func (h *host) checkRestore(revision int64, must bool) error {
 	_, err := archive.Replay(h.archive.disk, archiveDir, to, "scratch", func(_ *store.Store, v *machine.View) error {
 		if must {
 			m := *h.c.model
-			m.users = importedUsers(m.users, v.Auth)
+			m.users, m.Leases = importedUsers(m.users, v.Auth), importedLeases(m.Leases, v.Leases)
 			return verify(v, &m)
 		}
 		return verifyAt(v.Keys, h.c.model, revision)
@@ -320,6 +321,18 @@ func importedUsers(s *policy.State, v *auth.View) *policy.State {
 		imported.Users[name] = u
 	}
 	return &imported
+}
+
+// importedLeases returns a copy of leases without the checkpoints that v lacks, because each lease in a
+// snapshot file has its full TTL.
+func importedLeases(leases map[int64]Lease, v *lease.View) map[int64]Lease {
+	imported := maps.Clone(leases)
+	for id, l := range imported {
+		if got, _ := v.Get(id); got.Remaining == 0 {
+			imported[id] = Lease{TTL: l.TTL}
+		}
+	}
+	return imported
 }
 
 // mayMiss reports whether the member got all entries of a gap with snapshots.
