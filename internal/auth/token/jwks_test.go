@@ -54,3 +54,21 @@ func TestKeySetFile_TakesEd25519AsAlgorithm(t *testing.T) {
 		require.NoError(t, err, alg)
 	}
 }
+
+// If only the algorithm of a key changes, tokens of the previous algorithm are refused.
+func TestKeySetFile_FollowsAChangedAlgorithm(t *testing.T) {
+	key := newRSA(t, 1024)
+	path := writeFile(t, "keys.json", jwksOf(jwkOf(key.Public(), claimed{"alg": "RS256"})))
+	p, _, _ := startSigned(t, "jwt,jwks="+path)
+	claims := claimed{"username": "a", "exp": 1_900_000_000}
+	old := forge(t, jwt.SigningMethodRS256, key, nil, claims)
+	read := must(p.Read(old))
+
+	writeFile(t, path, jwksOf(jwkOf(key.Public(), claimed{"alg": "PS256"})))
+	p.look()
+	_, err := p.Read(old)
+	require.ErrorIs(t, err, ErrInvalid)
+	require.True(t, read.Withdrawn())
+	_, err = p.Read(forge(t, jwt.SigningMethodPS256, key, nil, claims))
+	require.NoError(t, err)
+}

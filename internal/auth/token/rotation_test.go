@@ -97,3 +97,26 @@ func TestKeys_ARepairedFileMustStayWhole(t *testing.T) {
 		require.Len(t, p.set.Load().keys, 2)
 	}
 }
+
+// A waiting call may hold its token during all steps of a rotation. The last step withdraws the token.
+func TestKeys_RemovalWithdrawsATokenFromBeforeARotation(t *testing.T) {
+	old, next := newEd(t), newEd(t)
+	private, public := keyFiles(t, old)
+	p, _, _ := startSigned(t, "jwt,sign-method=EdDSA,priv-key="+private+",pub-key="+public)
+	held := must(p.Read(must(p.Issue(alice))))
+
+	writeFile(t, public, slices.Concat(pkix1(next), pkix1(old)))
+	p.look()
+	writeFile(t, private, pkcs8(next))
+	p.look()
+	require.False(t, held.Withdrawn())
+
+	writeFile(t, public, pkix1(next))
+	p.look()
+	require.True(t, held.Withdrawn())
+	select {
+	case <-held.KeyRemoved():
+	default:
+		t.Error("the channel of KeyRemoved is open")
+	}
+}
