@@ -387,3 +387,48 @@ func TestStore_ReportsDamage(t *testing.T) {
 		require.ErrorContains(t, err, fmt.Sprintf("auth: record %q", key))
 	}
 }
+
+// A restart restores neither a deleted role nor the validity of outdated tokens.
+func TestStore_KeepsRevocations(t *testing.T) {
+	b := newBook(t)
+	b.enabled()
+	require.NoError(t, b.addRole("r"))
+	require.NoError(t, b.do(func(w *store.Batch) error { return b.DeleteRole(w, "r") }))
+	require.NoError(t, b.do(func(w *store.Batch) error { b.Disable(w); return nil }))
+	disabled := b.View().Revision
+	require.NoError(t, b.do(func(w *store.Batch) error {
+		return b.ChangePassword(w, &etcdserverpb.AuthUserChangePasswordRequest{Name: Root, HashedPassword: "eA=="})
+	}))
+
+	again, err := Load(b.store)
+	require.NoError(t, err)
+	require.Empty(t, again.View().Roles())
+	require.Equal(t, disabled, again.View().Disabled)
+	root, _ := again.View().User(Root)
+	require.Equal(t, b.View().Revision, root.Changed)
+}
+
+// The roles "a" and "b" together have the same cache key as the role "a\x00b".
+func TestRights_AreNotSharedByRolesWithTheSameCacheKey(t *testing.T) {
+	b := newBook(t)
+	for user, roles := range map[string][]string{"u": {"a", "b"}, "v": {"a\x00b"}} {
+		require.NoError(t, b.addUser(user))
+		for _, role := range roles {
+			require.NoError(t, b.addRole(role))
+			require.NoError(t, b.give(user, role))
+		}
+	}
+	require.NoError(t, b.grant("a", authpb.Permission_READ, "k", ""))
+	require.True(t, b.View().Rights("u").May(Read, []byte("k"), nil))
+	require.False(t, b.View().Rights("v").May(Read, []byte("k"), nil))
+}
+
+// The role root needs no record. Its revocation must still change the Rights, so that watchers are checked again.
+func TestRights_DifferAfterRootIsRevoked(t *testing.T) {
+	b := newBook(t)
+	require.NoError(t, b.addUser("u"))
+	require.NoError(t, b.give("u", Root))
+	before := b.View().Rights("u")
+	require.NoError(t, b.do(func(w *store.Batch) error { return b.RevokeRole(w, "u", Root) }))
+	require.False(t, before.Equal(b.View().Rights("u")))
+}

@@ -89,3 +89,28 @@ func TestInherit_TellsUsersApartByTheirHashes(t *testing.T) {
 	bare, _ := now.View().User("bare")
 	require.EqualValues(t, 9, bare.Made, "it may have been deleted and added again")
 }
+
+// If a snapshot has a later auth revision, all earlier tokens are outdated.
+func TestInherit_OutdatesTokensAfterAChange(t *testing.T) {
+	from, to := newBook(t), newBook(t)
+	from.enabled()
+	require.NoError(t, from.addUser("u"))
+	require.NoError(t, from.do(func(b *store.Batch) error { from.Disable(b); return nil }))
+	before := from.View()
+	later := before.Revision + 2
+	users, _ := before.Stored()
+	users[1].Password = []byte("another hash of u")
+	require.NoError(t, to.do(func(b *store.Batch) error { return Restore(b, true, later, users, nil) }))
+	s, err := Load(to.store)
+	require.NoError(t, err)
+	require.NoError(t, to.do(func(b *store.Batch) error { s.Inherit(b, before); return nil }))
+
+	s, err = Load(to.store)
+	require.NoError(t, err)
+	require.Equal(t, before.Disabled, s.View().Disabled)
+	root, _ := s.View().User(Root)
+	require.Equal(t, later, root.Changed, "authentication may have been disabled meanwhile")
+	u, _ := s.View().User("u")
+	require.Equal(t, later, u.Changed)
+	require.Equal(t, later, u.Made, "the user may have been deleted and added again")
+}
