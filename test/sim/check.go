@@ -155,7 +155,7 @@ func (c *Cluster) checkSend(h *host, m *raftpb.Message) {
 func (c *Cluster) durable(h *host) (standing, error) {
 	id := h.data.Identity
 	log, r, err := wal.Open(wal.Options{
-		FS: h.disk.CrashImage(disk.LoseAll{}), Dir: logDir, SegmentBytes: segmentBytes, Salt: 1,
+		FS: h.disk.CrashImage(disk.LoseAll{}), Dir: logDir, SegmentBytes: c.sizes.logSegment, Salt: 1,
 		ClusterID: id.ClusterID, MemberID: id.MemberID,
 	})
 	if err != nil {
@@ -196,9 +196,8 @@ func (c *Cluster) checkAnswer(h *host, op *operation) {
 func (m *Model) read(q question, revision int64) answer {
 	var a answer
 	for _, k := range m.At(revision) {
-		key := string(k.Key)
-		if q.covers(key) {
-			a.kvs = append(a.kvs, kv{key, string(k.Value), k.CreateRevision, k.ModRevision, k.Version, k.Lease})
+		if q.covers(string(k.Key)) {
+			a.kvs = append(a.kvs, kvOf(k))
 			a.count++
 		}
 	}

@@ -234,7 +234,12 @@ func (k *call) answer(result any, err error) (answer, outcome) {
 	case k.op.ask.kind.reads():
 		return k.read()
 	}
-	return answerOf(result.(*machine.Result), k.op.ask)
+	a, err := k.h.loadResult(k.op, result.(*machine.Result))
+	if err != nil {
+		k.h.c.fail(fmt.Errorf("operation %d: %w", k.op.id, err))
+		return answer{}, unknown
+	}
+	return a, answered
 }
 
 // read reads from the published view.
@@ -263,6 +268,9 @@ func (k *call) read() (answer, outcome) {
 	}
 	a := answer{revision: view.Revision}
 	a.setRange(r)
+	if k.op.id%slowEvery == 0 {
+		k.h.listSlowly(k.op, view, a.kvs)
+	}
 	return a, answered
 }
 

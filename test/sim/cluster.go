@@ -60,6 +60,7 @@ type Tally struct {
 	Compactions   int
 	Ended         int // expired leases
 	Renewals      int
+	SlowAnswers   int // answers that were finished after a later compaction
 	Truncations   int // log tails that a later leader overwrote
 	Released      int // starts at which the oldest log entries had been deleted
 
@@ -102,6 +103,8 @@ type Cluster struct {
 	dice        *rand.Rand // random numbers for watchers, which must not influence the rest
 	lots        *rand.Rand // random numbers for users
 	archiveRand *rand.Rand // random numbers for archives
+	readerRand  *rand.Rand // random numbers for slow readers
+	sizes       sizes
 	clock       clock
 	network     *network
 	hosts       []*host
@@ -174,19 +177,26 @@ func fromSeed(seed uint64, run func()) {
 // useSeed makes crypto/rand.Reader depend on a seed, until the returned function is called.
 func useSeed(seed uint64) (end func()) {
 	randomness.Lock()
-	var key [32]byte
-	binary.BigEndian.PutUint64(key[:], seed)
 	system := crand.Reader
-	crand.Reader = rand.NewChaCha8(key)
+	crand.Reader = randomBytes(seed)
 	return func() {
 		crand.Reader = system
 		randomness.Unlock()
 	}
 }
 
+// randomBytes returns an endless reader of bytes that depend on a seed.
+func randomBytes(seed uint64) io.Reader {
+	var key [32]byte
+	binary.BigEndian.PutUint64(key[:], seed)
+	return rand.NewChaCha8(key)
+}
+
 func newCluster(seed uint64, trace io.Writer) *Cluster {
+	stream := func(id uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, id)) }
 	c := &Cluster{
-		seed: seed, rng: rand.New(rand.NewPCG(seed, 0xc1a5)), dice: rand.New(rand.NewPCG(seed, 0x3a7c)), lots: rand.New(rand.NewPCG(seed, 0xa074)), archiveRand: rand.New(rand.NewPCG(seed, 0xa8c4)), trace: trace, hash: fnv.New64a(),
+		seed: seed, sizes: sizesOf(seed, segmentBytes), trace: trace, hash: fnv.New64a(),
+		rng: stream(0xc1a5), dice: stream(0x3a7c), lots: stream(0xa074), archiveRand: stream(0xa8c4), readerRand: stream(0x510e),
 		model: NewModel(), byID: map[uint64]*host{}, hashes: map[hashed]uint32{}, leaders: map[uint64]uint64{}, tails: map[wal.Position]bool{}, decided: map[uint64]decision{}, promised: map[int64]promise{},
 		out: Tally{Faults: map[string]int{}},
 	}

@@ -151,6 +151,7 @@ var sights = []struct {
 }{
 	{"leader change", func(t *Tally) int { return t.LeaderChanges }, false},
 	{"compaction", func(t *Tally) int { return t.Compactions }, false},
+	{"slow answer that was finished after a compaction", func(t *Tally) int { return t.SlowAnswers }, false},
 	{"truncation of a log's end", func(t *Tally) int { return t.Truncations }, false},
 	{"log without its beginning", func(t *Tally) int { return t.Released }, false},
 	{"snapshot install", func(t *Tally) int { return t.Snapshots }, false},

@@ -261,14 +261,14 @@ func (c *Cluster) failingSync(h *host) (func(), bool) {
 	return h.repair(), true
 }
 
-// failingFlush makes syncs of one kind of the storage engine's files fail, which ends the
+// failingFlush makes syncs of one kind of the store's files fail, which ends the
 // member at the next flush.
 func (c *Cluster) failingFlush(h *host) (func(), bool) {
 	if !h.up || h.damaged != "" {
 		return nil, false
 	}
 	h.damaged = "failing sync of the store"
-	h.disk.Inject(failFiles(disk.OpSync, []string{".sst", "MANIFEST"}[c.rng.IntN(2)], errInputOutput))
+	h.disk.Inject(failFiles(disk.OpSync, []string{".seg", ".sst", "MANIFEST"}[c.rng.IntN(3)], errInputOutput))
 	h.after(c.between(0, 3*time.Second), func() {
 		if err := h.data.Store().Flush(); err != nil {
 			h.died(err)

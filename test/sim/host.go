@@ -113,7 +113,7 @@ func (h *host) start() {
 	h.keeper = lease.NewKeeper(lease.Pace{Extension: time.Second})
 	h.disk.Inject(h.reads.inject())
 	rooms, err := opening{
-		fs: h.disk, begin: h.begin, segment: segmentBytes, kept: h.c.kept(),
+		fs: h.disk, begin: h.begin, sizes: h.c.sizes, kept: h.c.kept(),
 		fatal:   h.storeFailed,
 		sync:    h.sync,
 		hash:    h.hash,

@@ -83,7 +83,7 @@ func (h *host) endLease(id int64) {
 	op.id = h.decide(id, &etcdserverpb.InternalRaftRequest{LeaseRevoke: &etcdserverpb.LeaseRevokeRequest{ID: id}}, heard(func(result any, err error) {
 		switch {
 		case err == nil:
-			op.answer, op.outcome = answerOf(result.(*machine.Result), op.ask)
+			op.answer, op.outcome = answerOf(result.(*machine.Result), op.ask), answered
 		case errors.Is(err, errs.LeaseNotFound):
 			op.answer, op.outcome = answer{err: errs.LeaseNotFound.Name()}, answered
 		case errors.Is(err, errs.ProposalDropped), errors.Is(err, errs.TooManyRequests):

@@ -69,6 +69,9 @@ func (c *Cluster) draw() question {
 	}
 	c.values++
 	value := fmt.Sprintf("v%d", c.values)
+	if padding := c.sizes.padding(c.rng); padding != nil {
+		value = fmt.Sprintf("%-12s%s", value, padding) // the trace prints twelve bytes
+	}
 	switch n := c.rng.IntN(100); {
 	case n < 35:
 		q.kind, q.end, q.value = put, "", value
@@ -273,11 +276,15 @@ func decode(b []byte) kv {
 	if err := m.UnmarshalVT(b); err != nil {
 		panic(err) // the store has returned an invalid record
 	}
+	return kvOf(m)
+}
+
+func kvOf(m *mvccpb.KeyValue) kv {
 	return kv{string(m.Key), string(m.Value), m.CreateRevision, m.ModRevision, m.Version, m.Lease}
 }
 
 // answerOf returns the answer for the result of a write.
-func answerOf(r *machine.Result, q question) (answer, outcome) {
+func answerOf(r *machine.Result, q question) answer {
 	a := answer{revision: r.Revision}
 	switch q.kind {
 	case put:
@@ -297,5 +304,5 @@ func answerOf(r *machine.Result, q question) (answer, outcome) {
 			a.count = r.Txn.Ops[1].Deleted
 		}
 	}
-	return a, answered
+	return a
 }

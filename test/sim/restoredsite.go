@@ -57,7 +57,7 @@ func (s *spot) start() {
 	if s.up || s.away {
 		return
 	}
-	rooms, err := opening{fs: s.disk, begin: s.begin, segment: s.r.segment, kept: keptEntries, fatal: func(err error) { s.r.fail(fmt.Errorf("site %d: %w", s.id, err)) }}.open()
+	rooms, err := opening{fs: s.disk, begin: s.begin, sizes: smallSizes(s.r.segment), kept: keptEntries, fatal: func(err error) { s.r.fail(fmt.Errorf("site %d: %w", s.id, err)) }}.open()
 	if err != nil {
 		s.r.fail(fmt.Errorf("site %d: %w", s.id, err))
 		return

@@ -44,9 +44,7 @@ type opening struct {
 	fs *disk.FS
 	// begin returns the initial members for a member without data.
 	begin func() (datadir.Beginning, error)
-	// segment is the size of the log's segments. It is small, so that segments are completed
-	// and deleted within a seed.
-	segment int64
+	sizes sizes
 	// kept limits the applied log entries that are read into memory; 0 for no limit.
 	kept uint64
 	// fatal is called when the storage engine has failed.
@@ -72,12 +70,12 @@ func (o opening) open() (*rooms, error) {
 	st, err := state.Open(state.Options{
 		Data: datadir.Options{
 			FS: o.fs, Path: dataDir, Log: logDir,
-			Store: store.Options{DisableAutomaticCompactions: true, SegmentBytes: 4 << 10, OnFatal: o.fatal},
-			WAL:   wal.Options{SegmentBytes: o.segment, Salt: 1, AroundSync: o.sync},
+			Store: store.Options{DisableAutomaticCompactions: true, SegmentBytes: o.sizes.valueSegment, OnFatal: o.fatal},
+			WAL:   wal.Options{SegmentBytes: o.sizes.logSegment, Salt: 1, AroundSync: o.sync},
 			Begin: o.begin, KeptEntries: o.kept,
 			Background: func(do func()) { do() },
 		},
-		CacheBytes: 1 << 10, Machine: machine.Options{MaxLearners: maxLearners, MinTTL: minTTL, OnAuthChange: o.users, Hash: o.hash},
+		CacheBytes: o.sizes.cache, Machine: machine.Options{MaxLearners: maxLearners, MinTTL: minTTL, OnAuthChange: o.users, Hash: o.hash},
 		Applied:        o.applied,
 		Installed:      o.installed,
 		OnLeaseChanges: o.leased, Watch: watch.Options{InboxBytes: o.inbox},

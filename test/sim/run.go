@@ -35,7 +35,7 @@ func Run(seed uint64, steps int, trace io.Writer) (Outcome, error) {
 		model: NewModel(),
 		trace: trace,
 	}
-	r.load = workload{r.rng}
+	r.load = workload{r.rng, sizesOf(seed, 16<<10)}
 	hash := fnv.New64a()
 	r.hash = hash
 	err := r.all(steps)
@@ -102,7 +102,7 @@ func (r *run) start() error {
 	self := member.Member{ID: 7, PeerURLs: []string{"http://127.0.0.1:2380"}, Name: "sim"}
 	var err error
 	r.rooms, err = opening{
-		fs: r.disk, begin: datadir.NewCluster(self.ID, []member.Member{self}), segment: 16 << 10,
+		fs: r.disk, begin: datadir.NewCluster(self.ID, []member.Member{self}), sizes: r.load.sizes,
 		fatal: r.storeFailed,
 	}.open()
 	if err != nil {
@@ -181,7 +181,7 @@ func (r *run) step() error {
 		}
 	default:
 		if r.rng.IntN(10) == 0 {
-			files := []string{".wal", ".wal", ".sst", "MANIFEST"}[r.rng.IntN(4)]
+			files := []string{".wal", ".wal", ".seg", ".sst", "MANIFEST"}[r.rng.IntN(5)]
 			r.say("syncs of files *%s* fail from now on", files)
 			r.failSyncs = true
 			r.disk.Inject(failFiles(disk.OpSync, files, errInputOutput))
@@ -255,7 +255,7 @@ func (r *run) propose() error {
 	if err != nil {
 		return err
 	}
-	r.say("propose %d: %x", r.nextID, data)
+	r.say("propose %d: %.2000x", r.nextID, data)
 	r.open++
 	return r.core.Propose(r.nextID, data, &write{r, r.nextID, false})
 }

@@ -103,7 +103,7 @@ func verifyAt(view *mvcc.View, m *Model, rev int64) error {
 			return err
 		}
 		if !bytes.Equal(b, got.KVs[i]) {
-			return fmt.Errorf("at revision %d the member has %x, the model %x (%v)", rev, got.KVs[i], b, kv)
+			return fmt.Errorf("at revision %d the member has %.400x, the model %.400x (key %q)", rev, got.KVs[i], b, kv.Key)
 		}
 	}
 	return nil

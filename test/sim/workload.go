@@ -8,7 +8,10 @@ import (
 )
 
 // workload makes random requests. It uses few keys, so that requests concern the same ones.
-type workload struct{ rng *rand.Rand }
+type workload struct {
+	rng   *rand.Rand
+	sizes sizes
+}
 
 const keys = 12
 
@@ -45,6 +48,7 @@ func (w workload) put() *etcdserverpb.PutRequest {
 		for i := range r.Value {
 			r.Value[i] = byte(w.rng.Uint32())
 		}
+		r.Value = append(r.Value, w.sizes.padding(w.rng)...)
 	}
 	return r
 }

@@ -623,8 +623,17 @@ func (f *file) Preallocate(int64, int64) error { return nil }
 func (f *file) Prefetch(int64, int64) error    { return nil }
 func (f *file) Fd() uintptr                    { return vfs.InvalidFd }
 
-// SyncTo does nothing, as vfs.File allows.
-func (f *file) SyncTo(int64) (fullSync bool, err error) { return false, nil }
+// SyncTo makes nothing durable, as vfs.File allows. It fails like Sync: Linux reports a failed writeback only once, so a
+// later Sync succeeds without the data.
+func (f *file) SyncTo(int64) (fullSync bool, err error) {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	if err := f.fs.fault(OpSync, f.path); err != nil {
+		f.node.failSync()
+		return false, pathError("sync", f.path, err)
+	}
+	return false, nil
+}
 
 func (f *file) SyncData() error { return f.Sync() }
 
