@@ -28,7 +28,7 @@ type host struct {
 
 	known standing // the term and the vote that are known to be on the disk
 
-	tables int // flushes of the store so far
+	tables tables
 
 	life uint64 // incremented at each start and each end
 	up   bool
@@ -310,19 +310,8 @@ func (h *host) flush() {
 	h.after(h.flushPause(), h.flush)
 }
 
-// mostTables is the number of flushes after which the simulator compacts the store. Automatic
-// compactions are disabled, because they would run at nondeterministic times. Without any compaction
-// the engine would stall writes at two dozen tables.
-const mostTables = 10
-
-// writeDown flushes the store, and compacts it from time to time. It does not compact on a
-// damaged disk, because a failing compaction never returns.
-func (h *host) writeDown() error {
-	if h.tables++; h.tables%mostTables == 0 && h.damaged == "" {
-		return errors.Join(h.data.Store().Flush(), h.data.Store().Compact())
-	}
-	return h.data.Store().Flush()
-}
+// writeDown flushes the store. It does not compact on a damaged disk, because a failing compaction never returns.
+func (h *host) writeDown() error { return h.tables.flush(h.data.Store(), h.damaged == "") }
 
 func (h *host) flushPause() time.Duration { return h.c.between(3*time.Second, 25*time.Second) }
 

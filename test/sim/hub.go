@@ -21,10 +21,11 @@ func (c *Cluster) drawInbox() int {
 	return 0
 }
 
-// randomDelay returns a random delay before the next background work.
+// randomDelay returns a random delay before the next background work. Long delays end together with the faults.
 func (c *Cluster) randomDelay() time.Duration {
 	most := time.Millisecond
 	switch n := c.dice.IntN(40); {
+	case c.closing:
 	case n == 0:
 		most = 3 * time.Second
 	case n < 8:

@@ -186,7 +186,7 @@ func (r *restoredRun) restore() {
 			if slices.Contains(how, i) && len(s.copies) > 0 {
 				n := r.rng.IntN(len(s.copies))
 				r.say("site %d is given copy %d of %d", s.id, n+1, len(s.copies))
-				s.disk = s.copies[n]
+				s.disk, s.tables = s.copies[n], mostTables
 				r.out.Restored++
 			}
 			if s.away {

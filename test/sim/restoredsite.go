@@ -34,7 +34,7 @@ type spot struct {
 	had    map[string]bool // the member's keys when it stopped by itself
 	served bool
 	woken  bool
-	tables int // flushes of the store
+	tables tables
 	*rooms
 	core *replica.Core
 
@@ -284,12 +284,7 @@ func (s *spotState) Busy() bool { return false }
 
 // Flush implements replica.State. It waits for the flush, because a background flush would end
 // at a nondeterministic time.
-func (s *spotState) Flush() error {
-	if s.tables++; s.tables%mostTables == 0 {
-		return errors.Join(s.data.Store().Flush(), s.data.Store().Compact())
-	}
-	return s.data.Store().Flush()
-}
+func (s *spotState) Flush() error { return s.tables.flush(s.data.Store(), true) }
 
 // Sweep implements replica.State.
 func (s *spotState) Sweep() (bool, error) { return s.machine.Sweep() }
@@ -310,6 +305,7 @@ func (s *spotState) Install(m *raftpb.SnapshotMetadata) error {
 	if err := s.state.Install(m); err != nil {
 		return err
 	}
+	s.tables = mostTables // the number of tables in the received store is unknown
 	for key := range (*spot)(s).keys() {
 		(*spot)(s).noteCommitted(key, m.GetIndex())
 	}

@@ -109,3 +109,20 @@ func (r *rooms) last() uint64 {
 
 // close closes the store and unlocks the directory. The Core closes the log.
 func (r *rooms) close() error { return r.state.Close() }
+
+// tables counts the flushes of a store since its last compaction.
+type tables int
+
+// mostTables is the number of flushes after which the simulator compacts the store. Automatic
+// compactions are disabled, because they would run at nondeterministic times. Without any compaction
+// the engine would stall writes at two dozen tables.
+const mostTables = 10
+
+// flush flushes a store. If mayCompact is set and the store has mostTables, it also compacts the store.
+func (t *tables) flush(s *store.Store, mayCompact bool) error {
+	if *t++; *t < mostTables || !mayCompact {
+		return s.Flush()
+	}
+	*t = 0
+	return errors.Join(s.Flush(), s.Compact())
+}

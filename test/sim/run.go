@@ -57,8 +57,9 @@ type run struct {
 	out   Outcome
 
 	*rooms
-	core *replica.Core
-	dead bool // the member has stopped by itself and awaits a restart
+	core   *replica.Core
+	tables tables
+	dead   bool // the member has stopped by itself and awaits a restart
 
 	now          time.Duration
 	handed       []*raft.Append
@@ -176,7 +177,7 @@ func (r *run) step() error {
 		r.core.Tick()
 	case n < 98:
 		r.say("flush")
-		if err := r.data.Store().Flush(); err != nil {
+		if err := (*runState)(r).Flush(); err != nil {
 			return r.died(err)
 		}
 	default:
@@ -402,7 +403,7 @@ func (s *runState) Busy() bool { return s.rng.IntN(4) == 0 }
 
 // Flush implements replica.State. It waits for the flush, because a background flush would end
 // at a nondeterministic time.
-func (s *runState) Flush() error { return s.data.Store().Flush() }
+func (s *runState) Flush() error { return s.tables.flush(s.data.Store(), !s.failSyncs) }
 
 // Sweep implements replica.State.
 func (s *runState) Sweep() (bool, error) { return s.machine.Sweep() }

@@ -190,7 +190,7 @@ func (s *hostState) Discard(index uint64) { s.state.Discard(index) }
 func (s *hostState) Install(m *raftpb.SnapshotMetadata) error {
 	(*host)(s).noteSnapshot(m.GetIndex())
 	err := s.state.Install(m)
-	s.tables = mostTables - 1 // the number of tables in the received store is unknown
+	s.tables = mostTables // the number of tables in the received store is unknown
 	if err == nil && !s.dying {
 		s.c.out.Snapshots++
 		s.c.say("host %d has installed a snapshot at entry %d", s.id, m.GetIndex())
