@@ -79,3 +79,41 @@ func TestWatchAuth_SkipsStreamsWithoutWatchers(t *testing.T) {
 	users.OnAuthChange(state.View())
 	require.Zero(t, provider.read, "tokens judged while entries wait, of %d streams without a watcher", streams)
 }
+
+// Existing watchers outlive their token, but not their permission for the whole range.
+func TestWatchAuth_EndsWatchersWithTheirPermission(t *testing.T) {
+	m := newMember(t, true)
+	m.grant("r", "a", "b")
+	m.grant("r", "b", "c")
+	hub := m.hub.Open(silent{}, 0)
+	st := m.g.NewWatchAuth(Credential{token: m.login("alice")}, hub)
+	m.catchUp()
+	m.create(st, "a", nil)
+	for end, want := range map[string]error{"c": nil, "d": errs.PermissionDenied} {
+		_, err := st.Create(watch.Request{Key: []byte("a1"), End: []byte(end)})
+		require.ErrorIs(t, err, want)
+	}
+	m.expireTokens()
+	m.create(st, "a2", errs.InvalidAuthToken)
+
+	m.do(func(b *store.Batch) error { return m.state.RevokePermission(b, "r", []byte("b"), []byte("c")) })
+	m.catchUp()
+	require.Equal(t, []string{"a"}, alive(hub))
+	require.Len(t, st.Revoked(), 1)
+	require.ErrorIs(t, <-st.Revoked(), errs.PermissionDenied)
+	st.Close()
+	require.Empty(t, m.users.mu.watchers)
+}
+
+func TestWatchAuth_IdentifiesStreamsWhenAuthIsEnabled(t *testing.T) {
+	r := newRig(t)
+	r.begin()
+	r.grant("r", "a", "")
+	r.users.OnAuthChange(r.state.View())
+	anonymous, named := r.hub.Open(silent{}, 0), r.hub.Open(silent{}, 0)
+	r.create(r.g.NewWatchAuth(Credential{}, anonymous), "a", nil)
+	r.create(r.g.NewWatchAuth(Credential{name: "alice"}, named), "a", nil)
+	r.enable()
+	require.Empty(t, alive(anonymous))
+	require.Equal(t, []string{"a"}, alive(named))
+}
