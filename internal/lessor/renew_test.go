@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -108,7 +109,12 @@ func (m *leader) answer(messages []*raftpb.Message) {
 
 func (m *leader) grant(id, ttl int64) {
 	m.t.Helper()
-	_, err := m.c.Proposer.Propose(m.t.Context(), auth.Subject{}, &etcdserverpb.InternalRaftRequest{LeaseGrant: &etcdserverpb.LeaseGrantRequest{ID: id, TTL: ttl}})
+	m.propose(&etcdserverpb.InternalRaftRequest{LeaseGrant: &etcdserverpb.LeaseGrantRequest{ID: id, TTL: ttl}})
+}
+
+func (m *leader) propose(r *etcdserverpb.InternalRaftRequest) {
+	m.t.Helper()
+	_, err := m.c.Proposer.Propose(m.t.Context(), auth.Subject{}, r)
 	require.NoError(m.t, err)
 }
 
@@ -283,4 +289,54 @@ func TestRenew_ConfirmsTheLeadershipWithoutTheApplyStage(t *testing.T) {
 	m.pass(2 * time.Second)
 	_, err = m.RenewHere(t.Context(), 1)
 	require.ErrorIs(t, err, errs.NotPrimaryLessor)
+}
+
+// renewExpired starts the renewal of a lease that has expired and is not revoked yet. It needs a bubble of synctest.
+func (m *leader) renewExpired(id int64) <-chan error {
+	m.grant(id, 2)
+	m.tick()
+	m.now.Add(int64(3 * time.Second))
+	renewed := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(m.t.Context(), time.Minute)
+		defer cancel()
+		_, err := m.Renew(ctx, id)
+		renewed <- err
+	}()
+	synctest.Wait()
+	require.Empty(m.t, renewed, "the renewal waits for the revocation")
+	return renewed
+}
+
+// The next leader extends all leases, so it may renew a lease that has expired here.
+func TestRenew_MovesToTheNextLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := lead(t, 2)
+		m.c.Renew = func(context.Context, []string, int64) (int64, error) { return 2, nil }
+		renewed := m.renewExpired(1)
+		require.NoError(t, m.c.Replica.Deliver(&raftpb.Message{
+			Type: new(raftpb.MsgHeartbeat), From: new(uint64(2)), To: new(uint64(1)), Term: new(m.c.Replica.Status().Term + 1),
+		}))
+		synctest.Wait()
+		m.tick()
+		require.NoError(t, <-renewed)
+	})
+}
+
+func TestTimeToLive_NeedsAMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := lead(t, 2)
+		m.grant(1, 60)
+		m.propose(&etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("a"), Lease: 1}})
+		m.tick()
+		m.pass(2 * time.Second)
+		for withKeys, keys := range map[bool][][]byte{false: nil, true: {[]byte("a")}} {
+			res, err := m.TimeToLive(t.Context(), 1, withKeys)
+			require.NoError(t, err)
+			require.Equal(t, &etcdserverpb.LeaseTimeToLiveResponse{ID: 1, TTL: 58, GrantedTTL: 60, Keys: keys}, res)
+		}
+		m.cut.Store(true)
+		_, err := m.TimeToLive(t.Context(), 1, false)
+		require.ErrorIs(t, err, errs.TimeoutWaitAppliedIndex)
+	})
 }
