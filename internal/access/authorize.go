@@ -91,6 +91,7 @@ func (g *Guard) authorizeUnary(required methods.Access, inline func(*rpc.Call)) 
 		who := g.CredentialOf(c)
 		noteCaller(c, who)
 		if who.token == "" || required == methods.Open || required == methods.PerMessage {
+			who.conn = nil // see connState
 			enter(c, who, false)
 			return
 		}
@@ -158,6 +159,9 @@ func (g *Guard) authorizeStream(required methods.Access, path string, stream rpc
 		}
 		who := g.CredentialOf(st)
 		noteCaller(st, who)
+		if required == methods.Open || required == methods.PerMessage {
+			who.conn = nil // see connState
+		}
 		if !g.canValidate(required, v.Auth, who) {
 			if err := g.c.Proposer.Barrier(ctx); err != nil {
 				return refuse(err)

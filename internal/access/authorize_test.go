@@ -100,3 +100,18 @@ func TestGuard_ChecksAStreamWhenItsRequestArrives(t *testing.T) {
 		require.ErrorContains(t, stream.RecvMsg(&pb.RangeResponse{}), errs.PermissionDenied.Error())
 	})
 }
+
+// Some methods read the token without a barrier, only for the audit log. That must not exempt later calls from the barrier.
+func TestGuard_CatchesUpWithANewerJWTAfterAnUncheckedCall(t *testing.T) {
+	eachHandler(t, func(t *testing.T, m *laggingMember) {
+		m.jwts("")
+		for _, unchecked := range []string{open, perMessage} {
+			m.grantRoot("alice")
+			m.catchUp()
+			m.revokeRoot("alice")
+			alice := m.login("alice")
+			m.call(unchecked, nil, "token", alice)
+			m.call(root, errs.PermissionDenied, "token", alice)
+		}
+	})
+}

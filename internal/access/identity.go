@@ -148,6 +148,7 @@ func (g *Guard) UserName(a CallInfo) string {
 const emptyToken = "-"
 
 // connState caches the token that was last validated on a connection. NewConnState creates it.
+// A cached token needs no barrier. So a check that does not catch up with its token must not use the cache.
 type connState struct{ last atomic.Pointer[cachedAuth] }
 
 // cachedAuth is a token that was valid in a view. It does not keep the view in memory: a connection may
