@@ -34,7 +34,8 @@ func TestFirstRequestID_IsSpreadOut(t *testing.T) {
 	require.Greater(t, len(ranges), 90)
 }
 
-// inCluster runs a test in virtual time, with the Proposer of member 1. The other members answer nothing.
+// inCluster runs a test in virtual time, with the Proposer of member 1. Member 2 answers nothing. Member 3 answers
+// only barriers, with an index that member 1 never reaches.
 func inCluster(t *testing.T, size uint64, test func(*testing.T, *Proposer)) {
 	synctest.Test(t, func(t *testing.T) {
 		var members []member.Member
@@ -46,8 +47,18 @@ func inCluster(t *testing.T, size uint64, test func(*testing.T, *Proposer)) {
 		defer st.Close()
 		node, err := raft.New(raft.Config{ID: 1, ElectionTicks: 10, HeartbeatTicks: 1, Entries: st.Data.Recovered.Entries, HardState: st.Data.Recovered.HardState})
 		require.NoError(t, err)
-		r := replica.New(replica.Config{
-			Node: node, Log: st.Data.Log, State: st, Send: func([]*raftpb.Message) {}, OnAnswered: func() {}, Now: func() time.Duration { return 0 },
+		var r *replica.Replica
+		send := func(messages []*raftpb.Message) {
+			for _, m := range messages {
+				if m.GetType() == raftpb.MsgReadIndex && m.GetTo() == 3 {
+					_ = r.Deliver(&raftpb.Message{ // it fails only after Close
+						Type: new(raftpb.MsgReadIndexResp), From: m.To, To: m.From, Term: m.To, Index: new(uint64(1000)), Entries: m.Entries,
+					})
+				}
+			}
+		}
+		r = replica.New(replica.Config{
+			Node: node, Log: st.Data.Log, State: st, Send: send, OnAnswered: func() {}, Now: func() time.Duration { return 0 },
 			RequestTicks: 70, RetryTicks: 5, FirstRead: 1,
 		})
 		defer r.Close()
@@ -58,7 +69,9 @@ func inCluster(t *testing.T, size uint64, test func(*testing.T, *Proposer)) {
 
 // follow makes another member the leader. The term is the ID of that member.
 func follow(t *testing.T, p *Proposer, leader uint64) {
-	require.NoError(t, p.c.Replica.Deliver(&raftpb.Message{Type: new(raftpb.MsgHeartbeat), From: &leader, To: new(uint64(1)), Term: &leader}))
+	require.NoError(t, p.c.Replica.Deliver(&raftpb.Message{
+		Type: new(raftpb.MsgHeartbeat), From: &leader, To: new(uint64(1)), Term: &leader, Commit: new(p.c.Replica.Status().Commit),
+	}))
 	synctest.Wait()
 }
 
@@ -92,6 +105,17 @@ func TestBarriers_FailIfTheLeaderDoesNotAnswer(t *testing.T) {
 		require.ErrorIs(t, p.Confirm(ctx), errs.TimeoutWaitAppliedIndex)
 		require.ErrorIs(t, p.Barrier(ctx), context.DeadlineExceeded)
 		require.ErrorIs(t, p.CatchUp(ctx), errs.Timeout)
+	})
+}
+
+func TestBarriers_WaitForTheAppliedIndex(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, p *Proposer) {
+		follow(t, p, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*catchUpTimeout)
+		defer cancel()
+		require.NoError(t, p.Confirm(ctx), "it needs only the answer")
+		require.ErrorIs(t, p.CatchUp(ctx), errs.TimeoutWaitAppliedIndex)
+		require.ErrorIs(t, p.Barrier(ctx), context.DeadlineExceeded)
 	})
 }
 
