@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
@@ -113,5 +114,16 @@ func TestGuard_CatchesUpWithANewerJWTAfterAnUncheckedCall(t *testing.T) {
 			m.call(unchecked, nil, "token", alice)
 			m.call(root, errs.PermissionDenied, "token", alice)
 		}
+	})
+}
+
+func TestGuard_RequiresALeaderOnRequest(t *testing.T) {
+	eachHandler(t, func(t *testing.T, m *laggingMember) {
+		m.call(open, nil, requireLeader, "true")
+		laterTerm := &raftpb.Message{Type: new(raftpb.MsgAppResp), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(100))}
+		require.NoError(t, m.g.c.Replica.Deliver(laterTerm))
+		synctest.Wait()
+		m.call(open, errs.NoLeader, requireLeader, "true")
+		m.call(open, nil)
 	})
 }

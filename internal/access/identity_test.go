@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -126,5 +127,16 @@ func TestClientCertificate_NamesTheUserOfACallWithoutAToken(t *testing.T) {
 		m.call(perKey, errs.PermissionDenied)
 		m.user("bob", "root")
 		m.call(root, nil)
+	})
+}
+
+func TestClock_ReturnsTheArrivalOfEachCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMember(t, false)
+		m.g.c.Now = nil
+		for range 5 {
+			time.Sleep(400 * time.Millisecond)
+			require.WithinDuration(t, time.Now(), m.credential(open, "", m.g.CredentialOf).now, 0)
+		}
 	})
 }
