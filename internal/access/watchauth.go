@@ -67,6 +67,9 @@ func (st *WatchAuth) Create(r watch.Request) (refused, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if !users.Enabled {
+		st.user = "" // the token was not checked for this watcher, so that is done when auth is enabled
+	}
 	return st.hub.Create(r), nil
 }
 

@@ -117,3 +117,18 @@ func TestWatchAuth_IdentifiesStreamsWhenAuthIsEnabled(t *testing.T) {
 	require.Empty(t, alive(anonymous))
 	require.Equal(t, []string{"a"}, alive(named))
 }
+
+func TestWatchAuth_AnEndedTokenGainsNoWatcherWhileAuthIsDisabled(t *testing.T) {
+	m := newMember(t, true)
+	m.grant("r", "a", "c")
+	hub := m.hub.Open(silent{}, 0)
+	st := m.g.NewWatchAuth(Credential{token: m.login("alice")}, hub)
+	m.catchUp()
+	m.create(st, "a", nil)
+	m.changePassword("alice")
+	m.do(func(b *store.Batch) error { m.state.Disable(b); return nil })
+	m.catchUp()
+	m.create(st, "b", nil)
+	m.enable()
+	require.Empty(t, alive(hub))
+}
