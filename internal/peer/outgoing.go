@@ -75,7 +75,6 @@ func (o *outgoing) routineWrite(head []byte) {
 			var open bool
 			items, open = o.queue.take(items)
 			left, err = o.write(items)
-			o.queue.done(items)
 			if err == nil && !open {
 				return
 			}
@@ -95,7 +94,12 @@ func (o *outgoing) routineWrite(head []byte) {
 
 // write encodes and writes the messages. After an error it returns an estimate of the number of
 // lost messages, at least 1.
+//
+// Each chunk releases its room in the queue. On a slow link, the acknowledgements of the first messages
+// make raft send more, long before the last one is written.
 func (o *outgoing) write(items []item) (left int, err error) {
+	written := 0
+	defer func() { o.queue.done(items[written:]) }()
 	for i, it := range items {
 		before := len(o.buf)
 		if o.buf, err = o.enc.append(o.buf, it.m); err != nil {
@@ -106,6 +110,8 @@ func (o *outgoing) write(items []item) (left int, err error) {
 			if err = o.flush(); err != nil {
 				return len(items) - i, err
 			}
+			o.queue.done(items[written : i+1])
+			written = i + 1
 		}
 	}
 	return 1, o.flush()

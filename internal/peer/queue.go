@@ -6,12 +6,13 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Bounds of queues. A leader has up to 512 messages in flight to a follower, of up to about a megabyte each.
-// Their entries are mostly in the memory of the log anyway.
+// Bounds of queues. A leader has up to 512 messages with 64 MiB of data in flight to a follower. They must fit, with the
+// overhead of their entries: after one dropped append, raft sends all of them again. The entries are mostly in the memory of the
+// log anyway.
 const (
 	streamMessages   = 4096
 	pipelineMessages = 64
-	queueBytes       = 64 << 20
+	queueBytes       = 128 << 20
 	// besideLargest is room for small messages beside one of the largest size. Among them may be
 	// a proposal for the leader, and raft does not send a dropped proposal again.
 	besideLargest = 1 << 20
