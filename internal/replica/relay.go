@@ -14,8 +14,9 @@ import (
 // A leader that has lost its leadership without a transfer relays nothing. It was probably cut off or paused. Its
 // followers have then failed their proposals (orphans.go), and their clients have gone on to later writes.
 
-// maxRelayedBytes is the size of the kept proposals at which further ones are dropped. One request may be larger.
-const maxRelayedBytes = 16 << 20
+// maxRelayedBytes is the size of the kept proposals at which further ones are dropped. It is as much as four followers
+// forward.
+const maxRelayedBytes = 4 * (maxForwardedBytes + maxBatchBytes)
 
 // relayed has the kept proposals of other members, in the order of their arrival.
 type relayed struct {

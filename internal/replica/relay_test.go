@@ -6,6 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"etcd.alt/internal/raft"
 )
 
 // A proposal of member 3 reaches member 1 after member 2 has become the leader.
@@ -60,11 +62,11 @@ func TestRelay_OnlyAfterATransferOfTheLeadership(t *testing.T) {
 func TestRelay_KeepsOneRequestAboveItsLimit(t *testing.T) {
 	core, _, _ := sendingSnapshot(t, 1000)
 	require.True(t, core.c.Node.TransferToBest())
-	for range 2 {
+	for range 3 {
 		require.NoError(t, core.Receive(&raftpb.Message{
-			Type: raftpb.MsgProp.Enum(), From: proto.Uint64(3), To: proto.Uint64(1), Entries: []*raftpb.Entry{{Data: make([]byte, maxRelayedBytes+1)}},
+			Type: raftpb.MsgProp.Enum(), From: proto.Uint64(3), To: proto.Uint64(1), Entries: []*raftpb.Entry{{Data: make([]byte, raft.MaxEntryBytes)}},
 		}))
 		require.NoError(t, core.Turn())
-		require.Len(t, core.relayed.messages, 1)
+		require.Equal(t, 2, len(core.relayed.messages))
 	}
 }
