@@ -97,6 +97,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		OnConfChange:   m.peers.reconfigured,
 		OnBecomeLeader: m.leases.OnBecomeLeader,
 		Retained:       m.retained,
+		StateBytes:     func() int64 { return m.state.View().Keys.InUse },
 		Unbounded:      pbwire.TouchesMany,
 		Rest:           func(resume func()) { time.AfterFunc(restSpan, resume) },
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),

@@ -171,3 +171,27 @@ func TestGroup_AnUnansweredRequestEndsInTimeBehindLargeAppends(t *testing.T) {
 	}
 	require.EqualValues(t, 201, leader.Status().Commit)
 }
+
+// The link to the follower carries heartbeats, and the appends wait in its queue.
+func TestGroup_ReadsQueueNoAppendsForASlowFollower(t *testing.T) {
+	g := newGroup(t)
+	for id := range uint64(3) {
+		g.start(id+1, 3, 9, history("a", 9, 1))
+	}
+	g.elect()
+	g.hold = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgApp }
+	for i := range maxInflightMessages {
+		g.put(fmt.Sprint(i))
+	}
+	queued := len(g.held)
+	for i := range uint64(100) {
+		g.nodes[1].ReadIndex(i)
+		g.put(fmt.Sprint("more", i))
+	}
+	require.Equal(t, 100, g.reads)
+	require.Equal(t, queued+1, len(g.held))
+
+	g.hold = nil // the queued appends are lost
+	g.tick()
+	require.Equal(t, g.nodes[1].LastIndex(), g.nodes[2].Status().Applied)
+}

@@ -16,8 +16,8 @@ type Log struct {
 	prevIndex, prevTerm uint64
 	entries             []*raftpb.Entry // entries[i] has index prevIndex+1+i
 	proof               proof
-	bytes               int64
-	behind              int64 // the part of l.bytes that applied entries use
+	// sums[i] is a running total of the memory of entries, up to the index prevIndex+i. Only differences count.
+	sums []int64
 	// pin, unless 0, keeps all entries above it: a follower needs them after a snapshot.
 	pin uint64
 	// wanted means that the library has asked for a snapshot. offer is a snapshot that the
@@ -36,16 +36,14 @@ const entryOverhead = 96
 func cost(e *raftpb.Entry) int64 { return int64(len(e.GetData())) + entryOverhead }
 
 func newLog(prevIndex, prevTerm uint64, entries []*raftpb.Entry) *Log {
-	l := &Log{prevIndex: prevIndex, prevTerm: prevTerm, entries: entries}
+	l := &Log{prevIndex: prevIndex, prevTerm: prevTerm, entries: entries, sums: []int64{0}}
 	l.count(entries)
 	return l
 }
 
-// applied counts entries as applied.
-func (l *Log) applied(entries []*raftpb.Entry) {
-	for _, e := range entries {
-		l.behind += cost(e)
-	}
+// sum returns the running total at an index, or at the nearest end of the log.
+func (l *Log) sum(index uint64) int64 {
+	return l.sums[min(max(index, l.prevIndex), l.last())-l.prevIndex]
 }
 
 // last is the index of the last entry.
@@ -62,9 +60,7 @@ func (l *Log) append(entries []*raftpb.Entry) {
 		panic(fmt.Sprintf("raft: append at %d to a log of (%d, %d]", first, l.prevIndex, l.last()))
 	}
 	keep := int(first - l.prevIndex - 1)
-	for _, e := range l.entries[keep:] {
-		l.bytes -= cost(e)
-	}
+	l.sums = l.sums[:keep+1]
 	if keep < len(l.entries) {
 		l.entries = l.entries[:keep:keep] // the rest may be shared with a caller
 	}
@@ -72,10 +68,10 @@ func (l *Log) append(entries []*raftpb.Entry) {
 	l.count(entries)
 }
 
-// count adds the memory of appended entries to l.bytes.
+// count adds the memory of appended entries to l.sums.
 func (l *Log) count(entries []*raftpb.Entry) {
 	for _, e := range entries {
-		l.bytes += cost(e)
+		l.sums = append(l.sums, l.sums[len(l.sums)-1]+cost(e))
 	}
 }
 
@@ -89,10 +85,7 @@ func (l *Log) compact(index uint64) {
 	l.proof.forget(l.entries[:n], l.prevTerm)
 	l.prevTerm = l.entries[n-1].GetTerm()
 	l.prevIndex = index
-	for _, e := range l.entries[:n] {
-		l.bytes -= cost(e)
-		l.behind -= cost(e) // only applied entries are forgotten
-	}
+	l.sums = l.sums[n:]
 	rest := make([]*raftpb.Entry, len(l.entries)-n, len(l.entries)-n+len(l.entries)/4)
 	copy(rest, l.entries[n:])
 	l.entries = rest
@@ -203,7 +196,7 @@ func (l *Log) Snapshot() (*raftpb.Snapshot, error) {
 
 // reset empties the log, which then continues after the given entry.
 func (l *Log) reset(index, term uint64) {
-	*l = Log{prevIndex: index, prevTerm: term, hardState: l.hardState, confState: l.confState}
+	*l = Log{prevIndex: index, prevTerm: term, sums: []int64{0}, hardState: l.hardState, confState: l.confState}
 }
 
 // Droppable is the last entry that may be forgotten. It is applied, and not needed after a
@@ -220,8 +213,15 @@ func (n *Node) Compact(index uint64) { n.log.compact(min(index, n.Droppable())) 
 
 // LogBytes is the memory that the log uses. UnappliedBytes is the part of it for entries that
 // are not applied yet.
-func (n *Node) LogBytes() int64       { return n.log.bytes }
-func (n *Node) UnappliedBytes() int64 { return n.log.bytes - n.log.behind }
+func (n *Node) LogBytes() int64       { return n.log.sum(n.log.last()) - n.log.sums[0] }
+func (n *Node) UnappliedBytes() int64 { return n.log.sum(n.log.last()) - n.log.sum(n.applied) }
+
+// Excess returns the last entry that must be forgotten, so that the applied entries use at most this many bytes.
+// If they fit already, it returns the entry before First.
+func (n *Node) Excess(bytes int64) uint64 {
+	i, _ := slices.BinarySearch(n.log.sums, n.log.sum(n.applied)-bytes)
+	return n.log.prevIndex + uint64(i)
+}
 
 // First is the index of the first entry in memory.
 func (n *Node) First() uint64 { return n.log.prevIndex + 1 }

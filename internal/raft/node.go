@@ -100,6 +100,7 @@ type Node struct {
 	receiver  uint64   // the member that the last offered snapshot was sent to
 	failed    []uint64 // members with a failed snapshot of which the library does not know yet
 	repeats   repeats
+	empties   emptyAppends
 	removals  []*raftpb.Message // final appends for members that were just removed; see RemovalMessages
 }
 
@@ -171,6 +172,7 @@ func New(c Config) (*Node, error) {
 		given:       log.last(),
 		logger:      logger,
 		repeats:     repeats{},
+		empties:     emptyAppends{},
 		activity:    activity{last: map[uint64]int64{}, patience: 2 * int64(c.ElectionTicks)},
 		term:        c.HardState.GetTerm(),
 		vote:        c.HardState.GetVote(),
@@ -181,7 +183,6 @@ func New(c Config) (*Node, error) {
 		n.noteChange(log.entries)
 	}
 	n.learner = slices.Contains(n.conf.GetLearners(), n.id)
-	log.applied(log.entries[:c.Applied-c.PrevIndex])
 	n.prove()
 	return n, nil
 }
@@ -280,5 +281,6 @@ func (n *Node) Step(m *raftpb.Message) error {
 // ReportUnreachable reports that messages to a member were lost.
 func (n *Node) ReportUnreachable(id uint64) {
 	delete(n.repeats, id)
+	delete(n.empties, id)
 	n.raw.ReportUnreachable(id)
 }

@@ -245,7 +245,7 @@ func TestLog_KeepsReturnedEntries(t *testing.T) {
 	got, err := l.Entries(3, 5, 1)
 	require.NoError(t, err)
 	require.Len(t, got, 1, "at least one entry, however large")
-	require.Equal(t, 2*int64(entryOverhead)+2, l.bytes)
+	require.Equal(t, 2*int64(entryOverhead)+2, l.sum(4)-l.sum(2))
 }
 
 // A member without a leader reports the end of its log, which may be after its commit index.

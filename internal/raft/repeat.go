@@ -44,3 +44,24 @@ func (r repeats) tooSoon(m *raftpb.Message, now int64) bool {
 	r[m.GetTo()] = next
 	return false
 }
+
+// emptyAppends has the last append without entries to each member. While too many appends are in flight, the library
+// sends such an append after each heartbeat response. On a slow link they wait behind the entries, so read barriers
+// would fill the queue of the transport with them.
+type emptyAppends map[uint64]emptyAppend
+
+type emptyAppend struct {
+	term, index uint64
+	commit      uint64 // as far as the member can use it
+	at          int64  // in ticks
+}
+
+// tooSoon reports whether m repeats an empty append of this tick. Otherwise it records that m is sent.
+func (e emptyAppends) tooSoon(m *raftpb.Message, now int64) bool {
+	if m.GetType() != raftpb.MsgApp || len(m.GetEntries()) > 0 {
+		return false
+	}
+	last, next := e[m.GetTo()], emptyAppend{m.GetTerm(), m.GetIndex(), min(m.GetCommit(), m.GetIndex()), now}
+	e[m.GetTo()] = next
+	return next == last
+}

@@ -83,6 +83,10 @@ type Progress struct {
 	next uint64
 }
 
+// Presumed returns the last entry that the member is presumed to have. Before its first acknowledgement in this term,
+// that is the entry at which the leader probes its log.
+func (p Progress) Presumed() uint64 { return cmp.Or(p.Match, p.next-1) }
+
 // Progress returns the leader's view of all members, itself included, in ascending order of
 // their IDs. It returns nil on other members.
 func (n *Node) Progress() []Progress {

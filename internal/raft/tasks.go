@@ -73,10 +73,10 @@ func (n *Node) collect() {
 			case raft.LocalApplyThread:
 				n.out.Applies = append(n.out.Applies, &Apply{Entries: m.GetEntries(), responses: m.GetResponses()})
 			default:
-				if n.repeats.tooSoon(m, n.activity.now) {
+				n.concealCommit(m)
+				if n.repeats.tooSoon(m, n.activity.now) || n.empties.tooSoon(m, n.activity.now) {
 					continue
 				}
-				n.concealCommit(m)
 				n.sent(m)
 				n.ready = n.gate.pass(n.ready, []*raftpb.Message{m})
 			}
@@ -173,7 +173,6 @@ func (n *Node) Applied(a *Apply, changes []*raftpb.ConfChange) (*raftpb.ConfStat
 	}
 	n.applied, n.appliedTerm = last.GetIndex(), last.GetTerm()
 	n.final = max(n.final, n.applied)
-	n.log.applied(a.Entries)
 	for _, m := range a.responses {
 		if err := n.raw.Step(m); err != nil {
 			return nil, fmt.Errorf("raft: apply response: %w", err)

@@ -41,6 +41,9 @@ type Config struct {
 	// Retained, if set, returns the last entry that may be deleted from the log on disk. Entries that the state
 	// needs are kept regardless. Retained is called on the loop's goroutine and must not block.
 	Retained func() uint64
+	// StateBytes, if set, returns about how large a snapshot would be. A leader with a larger state keeps more entries for
+	// a member that is away. StateBytes is called on the loop's goroutine and must not block.
+	StateBytes func() int64
 	// Unbounded, if set, reports whether the time to apply a request can grow with the size of the state. The apply
 	// stage applies such a request, so that the loop keeps sending heartbeats.
 	Unbounded func(request []byte) bool

@@ -10,21 +10,12 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// Limits of the log in memory and of the store's lag.
+// Limits of the work that waits for the state and the disk.
 const (
-	// KeptEntries is how many entries below the applied index stay in memory.
-	KeptEntries = 5000
-	// keptBytes limits their size.
-	keptBytes = 16 << 20
-	// followerBytes limits their size while an active follower needs them.
-	followerBytes = 64 << 20
 	// unflushedEntries and unflushedBytes are how far the store may be behind the log before it
 	// is flushed. They limit the replay at start.
 	unflushedEntries = 50_000
 	unflushedBytes   = 16 << 20
-	// pinnedBytes limits the log while a snapshot is being sent, and while its receiver catches up. Above it
-	// the log is no longer kept for the receiver.
-	pinnedBytes = 512 << 20
 	// maxLogBytes limits the unapplied entries in memory: above it new proposals stay in the inbox. It is four
 	// batches (maxBatchBytes) below the limit at which raft drops proposals.
 	maxLogBytes = 48 << 20
@@ -89,54 +80,6 @@ func (r *Core) upkeepFlush(applied, durable uint64) error {
 		return nil
 	}
 	return r.c.State.Flush()
-}
-
-// trim drops applied entries from memory, within the limits KeptEntries and keptBytes. Entries that an active
-// follower needs are kept up to followerBytes. A follower that is further behind gets a snapshot.
-func (r *Core) trim() {
-	node := r.c.Node
-	if node.Pinned() != 0 && node.LogBytes() > pinnedBytes {
-		r.c.Logger.Warn("giving up snapshot: retained raft log is too large", zap.Int64("bytes", node.LogBytes()))
-		node.LetGo()
-	}
-	if r.keepsLogForReceiver() {
-		return
-	}
-	floor, keep := node.Droppable(), int64(keptBytes)
-	for _, p := range r.progress {
-		if p.Active && p.Match < floor {
-			floor, keep = p.Match, followerBytes
-		}
-	}
-	if floor > KeptEntries {
-		node.Compact(floor - KeptEntries)
-	}
-	for upTo := node.Droppable(); node.LogBytes() > keep && node.First() <= upTo; {
-		node.Compact(node.First() + (upTo-node.First())/2)
-	}
-}
-
-// keepsLogForReceiver reports whether the member that got the last snapshot lacks more than followerBytes of the
-// entries that were written meanwhile, and at most pinnedBytes. Without them it would need the next snapshot
-// at once. keepsLogForReceiver drops the entries that no active member can use.
-func (r *Core) keepsLogForReceiver() bool {
-	node := r.c.Node
-	if r.copy.catchingUp == 0 || node.Pinned() != 0 {
-		return false
-	}
-	floor, needed := node.Droppable(), false
-	for _, p := range r.progress {
-		if p.Active && p.Match+1 >= node.First() {
-			floor, needed = min(floor, p.Match), needed || p.ID == r.copy.catchingUp
-		}
-	}
-	if needed && node.LogBytes() > followerBytes {
-		node.Compact(floor)
-	}
-	if !needed || node.LogBytes() <= followerBytes || node.LogBytes() > pinnedBytes {
-		r.copy.catchingUp = 0
-	}
-	return r.copy.catchingUp != 0
 }
 
 // PrepareLog creates the next segment of the log. It may run at the same time as everything

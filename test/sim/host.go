@@ -140,6 +140,7 @@ func (h *host) start() {
 		Send:           h.send,
 		OnBecomeLeader: h.takesOver,
 		Retained:       h.retained,
+		StateBytes:     func() int64 { return h.machine.View().Keys.InUse },
 		FirstRead:      h.id<<48 | h.life<<32,
 		RequestTicks:   requestTicks, RetryTicks: 5,
 	}, (*hostStages)(h))

@@ -56,6 +56,8 @@ type sites struct {
 	lose func(m *raftpb.Message) bool
 	// snapped counts the received snapshots.
 	snapped int
+	// ballast is added to the size of the state that each member reports.
+	ballast int64
 }
 
 // newSites makes a cluster. Its election timeouts are the same in each run.
@@ -86,6 +88,7 @@ func newSites(t *testing.T, n int, learner bool) *sites {
 		cfg := one.config()
 		cfg.State = one.state
 		cfg.Send = func(ms []*raftpb.Message) { one.sent = append(one.sent, ms...) }
+		cfg.StateBytes = func() int64 { return m.View().Keys.InUse + c.ballast }
 		cfg.FirstRead = id << 48
 		cfg.Now = func() time.Duration { return 0 }
 		one.core = replica.NewCore(cfg, one.s)
@@ -178,6 +181,14 @@ func (c *sites) tick() {
 		}
 	}
 	c.settle()
+}
+
+// wait lets n ticks pass.
+func (c *sites) wait(n int) {
+	c.t.Helper()
+	for range n {
+		c.tick()
+	}
 }
 
 // elect makes a member the leader.

@@ -49,3 +49,20 @@ func TestProposal_OfAFollowerDuringATransfer(t *testing.T) {
 		require.EqualValues(t, 3, s.m.View().Keys.Revision)
 	}
 }
+
+func TestProposals_AllThatFollowersForwardSurviveATransfer(t *testing.T) {
+	c := newSites(t, 3, false)
+	leader, id := c.elect(1), uint64(1000)
+	c.wait(3)
+	leader.core.Transfer(2)
+	require.NoError(t, leader.core.Turn())
+	underWay := leader.sent
+	leader.sent = nil
+	second, third := c.put(c.all[2], &id, 12, 1<<20), c.put(c.all[3], &id, 12, 1<<20)
+	for _, m := range underWay {
+		c.carry(leader, m)
+	}
+	c.wait(5)
+	require.EqualValues(t, 24, second.n.Load()+third.n.Load())
+	require.Zero(t, second.failed.Load()+third.failed.Load())
+}

@@ -1,0 +1,60 @@
+package replica
+
+import (
+	"go.uber.org/zap"
+
+	"etcd.alt/internal/raft"
+)
+
+// Limits of the applied entries in memory. A follower that needs older entries gets a snapshot.
+const (
+	// KeptEntries is how many of them each member keeps.
+	KeptEntries = 5000
+	// keptBytes limits their size.
+	keptBytes = 16 << 20
+	// followerBytes limits the entries that a leader keeps for a follower that lacks them.
+	followerBytes = 64 << 20
+	// absentShare limits the entries for a follower that does not answer to 1/absentShare of the state. Above that,
+	// a snapshot is not much larger than the entries.
+	absentShare = 4
+	// pinnedBytes limits the log while a snapshot is being sent, and while its receiver catches up.
+	pinnedBytes = 512 << 20
+)
+
+// trim drops applied entries from memory.
+func (r *Core) trim() {
+	node := r.c.Node
+	if node.Pinned() != 0 && node.LogBytes() > pinnedBytes {
+		r.c.Logger.Warn("giving up snapshot: retained raft log is too large", zap.Int64("bytes", node.LogBytes()))
+		node.LetGo()
+	}
+	old := max(max(node.Droppable(), KeptEntries)-KeptEntries, node.Excess(keptBytes))
+	upTo, catchingUp := old, node.Pinned() != 0
+	for _, p := range r.progress {
+		switch {
+		case p.Match >= old:
+		case !p.Active:
+			upTo = min(upTo, r.droppableWithout(p))
+		case p.ID == r.copy.catchingUp && p.Match >= node.Excess(pinnedBytes):
+			// Without the entries that were written during its snapshot, the member would need the next one at once.
+			upTo, catchingUp = min(upTo, p.Match), true
+		default:
+			upTo = min(upTo, max(p.Match, node.Excess(followerBytes)))
+		}
+	}
+	if !catchingUp {
+		r.copy.catchingUp = 0
+	}
+	node.Compact(upTo)
+}
+
+// droppableWithout returns the last entry that need not be kept for a member that does not answer. So a restart
+// under load does not cost a snapshot of a large state. If the member has missed too much, nothing is kept for it.
+func (r *Core) droppableWithout(p raft.Progress) uint64 {
+	if r.c.StateBytes != nil {
+		if excess := r.c.Node.Excess(min(followerBytes, r.c.StateBytes()/absentShare)); p.Presumed() >= excess {
+			return max(p.Match, excess)
+		}
+	}
+	return r.c.Node.Droppable()
+}
