@@ -173,9 +173,10 @@ site: ## a site of the manual in the folder SITE; fails if a link is broken
 proto: deps ## generate api/**/*.go from the .proto files
 	./scripts/proto
 
-lint: ## gofmt, vet, staticcheck, and whether the planted bugs apply
+lint: ## gofmt, vet, staticcheck, and whether the planted bugs and the tight limits apply
 	@out=$$(gofmt -l $$(git ls-files "*.go" | grep -v "\.pb\.go$$")); [ -z "$$out" ] || { echo "gofmt would change:"; echo "$$out"; exit 1; }
 	git apply --check test/planted/*.patch
+	scripts/tight true
 	$(GO) vet ./...
 	$(GO) tool staticcheck ./...
 

@@ -29,6 +29,7 @@
 //	members.go   changes of the membership
 //	faults.go    faults
 //	client.go    clients; question.go: their requests and the answers
+//	sizes.go     large values; slowreader.go: answers that are read late
 //	listener.go  watching clients; watchstream.go: their streams; watchcheck.go: the checks
 //	hub.go       when a member's hub does its work
 //	users.go     users and roles; watchauth.go: permissions of watches
