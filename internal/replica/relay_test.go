@@ -62,11 +62,11 @@ func TestRelay_OnlyAfterATransferOfTheLeadership(t *testing.T) {
 func TestRelay_KeepsOneRequestAboveItsLimit(t *testing.T) {
 	core, _, _ := sendingSnapshot(t, 1000)
 	require.True(t, core.c.Node.TransferToBest())
-	for range 3 {
+	for _, kept := range []int{1, 2, 2} {
 		require.NoError(t, core.Receive(&raftpb.Message{
 			Type: raftpb.MsgProp.Enum(), From: proto.Uint64(3), To: proto.Uint64(1), Entries: []*raftpb.Entry{{Data: make([]byte, raft.MaxEntryBytes)}},
 		}))
 		require.NoError(t, core.Turn())
-		require.Equal(t, 2, len(core.relayed.messages))
+		require.Equal(t, kept, len(core.relayed.messages))
 	}
 }
