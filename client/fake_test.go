@@ -171,3 +171,11 @@ func within(t *testing.T, d time.Duration) context.Context {
 }
 
 func answer(code codes.Code, text string) error { return status.Error(code, text) }
+
+// pause waits for d, or until the call ends.
+func (c *received) pause(d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-c.ctx.Done():
+	}
+}

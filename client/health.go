@@ -108,7 +108,8 @@ func (c *Client) try(ctx context.Context, m method) *attempt {
 }
 
 // check probes the member of an unanswered call. If the member is unhealthy, check marks it doubtful and, if the
-// call is a read, cancels the attempt so that it can be retried at another member. If the member is healthy, check
+// call is a read, cancels the attempt as soon as it can be retried at a member that is not doubtful.
+// If the member is healthy, check
 // runs again when the call has waited twice as long, because a partitioned member still reports a leader for an
 // election timeout.
 func (a *attempt) check() {
@@ -123,7 +124,11 @@ func (a *attempt) check() {
 		return
 	}
 	a.c.doubt(h)
-	if a.m.reads && a.state.CompareAndSwap(attemptPending, attemptSilent) {
+	switch {
+	case !a.m.reads || a.state.Load() != attemptPending:
+	case !a.c.members.anyWell(): // the client's own link may be slow, and each new attempt would wait as long
+		time.AfterFunc(leastPatience, func() { a.c.tasks.Go(a.check) })
+	case a.state.CompareAndSwap(attemptPending, attemptSilent):
 		a.cancel()
 	}
 }

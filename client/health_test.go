@@ -384,3 +384,39 @@ func TestHealth_ACheckEndsNoAnswerThatHasBegun(t *testing.T) {
 		require.Equal(t, 2, parts)
 	})
 }
+
+// Large requests of the client delay all calls, checks included.
+func TestHealth_AReadWaitsIfAllMembersAreSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := func(c *received) error {
+			select {
+			case <-time.After(2 * time.Second):
+				return well(1)(c)
+			case <-c.ctx.Done():
+				return c.ctx.Err()
+			}
+		}
+		c := connectTo(t, Config{Endpoints: []string{startNear(t, slow).address, startNear(t, slow).address}})
+		_, err := c.Get(within(t, 5*time.Second), "k")
+		require.NoError(t, err)
+	})
+}
+
+func TestHealth_AWaitingReadGoesToTheMemberThatRecovers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		recovers := time.Now().Add(3 * time.Second)
+		var first atomic.Int64 // the member that got the read first, and recovers
+		hanging := func(id int64) string {
+			return startNear(t, func(c *received) error {
+				if first.CompareAndSwap(0, id); first.Load() == id && time.Now().After(recovers) {
+					return well(id)(c)
+				}
+				<-c.ctx.Done()
+				return c.ctx.Err()
+			}).address
+		}
+		c := connectTo(t, Config{Endpoints: []string{hanging(1), hanging(2)}})
+		_, err := c.Get(within(t, 8*time.Second), "k")
+		require.NoError(t, err)
+	})
+}

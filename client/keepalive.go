@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,7 +14,6 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"etcd.alt/api/errs"
-	"etcd.alt/api/etcdserverpb"
 )
 
 const (
@@ -41,6 +39,7 @@ type keeper struct {
 		sync.Mutex
 		kept    map[LeaseID]*kept
 		stale   map[LeaseID]int // pending requests of the stream for leases that were dropped since
+		former  *keepStream     // a silent stream that may still answer; nil for none
 		running bool
 		closed  bool
 		heard   time.Time     // when the last answer came
@@ -140,10 +139,12 @@ func (k *keeper) halt() {
 
 // routineKeep keeps leases alive until there are none.
 func (k *keeper) routineKeep(c *Client) {
+	var routines sync.WaitGroup
+	defer routines.Wait()
 	pause, logins := firstPause, 0
 	for !k.over() {
 		token := c.auth.current()
-		some, err := k.follow(c, token)
+		some, err := k.follow(c, token, &routines)
 		if some {
 			pause, logins = firstPause, 0
 		}
@@ -236,6 +237,7 @@ func (k *keeper) over() bool {
 		return false
 	}
 	k.mu.running = false
+	k.closeFormerLocked()
 	return true
 }
 
@@ -244,14 +246,12 @@ func (k *keeper) over() bool {
 //
 // Everything that may block on the stream has a goroutine of its own: opening it, sending and
 // receiving. Leases must expire in time, even if all of that blocks.
-func (k *keeper) follow(c *Client, token string) (some bool, err error) {
+func (k *keeper) follow(c *Client, token string, routines *sync.WaitGroup) (some bool, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	k.again()
-	s := &keepStream{k: k, c: c, due: make(chan []LeaseID), broken: make(chan error, 2)}
-	var routines sync.WaitGroup
-	defer routines.Wait()
-	defer cancel() // before the wait
-	routines.Go(func() { s.routineSend(ctx, token, &routines) })
+	s := &keepStream{k: k, c: c, due: make(chan []LeaseID), broken: make(chan error, 2), cancel: cancel, routines: routines}
+	defer func() { s.retire(errors.Is(err, errSilent)) }()
+	routines.Go(func() { s.routineSend(ctx, token) })
 	var due []LeaseID
 	for {
 		more, wait := k.due(time.Now())
@@ -279,53 +279,6 @@ func (k *keeper) follow(c *Client, token string) (some bool, err error) {
 	}
 }
 
-// keepStream is a stream of keep-alives.
-type keepStream struct {
-	k        *keeper
-	c        *Client
-	due      chan []LeaseID // leases to send a request for
-	broken   chan error
-	answered atomic.Bool
-}
-
-// routineSend opens the stream, and sends a request for each lease that is due, until ctx ends.
-func (s *keepStream) routineSend(ctx context.Context, token string, routines *sync.WaitGroup) {
-	stream, err := s.c.openKeepAlive(ctx, token, &s.k.asked)
-	if err != nil {
-		s.broken <- err
-		return
-	}
-	routines.Go(func() { s.routineReceive(ctx, stream) })
-	for {
-		select {
-		case due := <-s.due:
-			for _, id := range due {
-				if err := sendTo(ctx, stream, &etcdserverpb.LeaseKeepAliveRequest{ID: int64(id)}); err != nil {
-					s.broken <- err
-					return
-				}
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// routineReceive passes responses to the keeper until the stream ends.
-func (s *keepStream) routineReceive(ctx context.Context, stream grpc.ClientStream) {
-	for {
-		res, err := receive[LeaseKeepAliveResponse](ctx, stream)
-		if err != nil {
-			s.broken <- err
-			return
-		}
-		if !s.answered.Swap(true) {
-			s.k.asked.keep(stream)
-		}
-		s.k.answered(res, time.Now())
-	}
-}
-
 // due returns the leases that need a request now, and the time until the next scan. It marks those leases as
 // pending, so the caller must send their requests. A pending lease is not due, because a stream loses no message.
 func (k *keeper) due(now time.Time) (ids []LeaseID, wait time.Duration) {
@@ -336,7 +289,8 @@ func (k *keeper) due(now time.Time) (ids []LeaseID, wait time.Duration) {
 		wait = min(wait, one.deadline.Sub(now)+time.Millisecond)
 		switch {
 		case !one.asked.IsZero():
-			wait = min(wait, k.patientLocked(one).Sub(now)+time.Millisecond)
+			// After a slow answer the next request is due at once, so scans get more frequent towards the deadline.
+			wait = min(wait, k.patientLocked(one).Sub(now)+time.Millisecond, one.deadline.Sub(now)/8)
 		case !one.next.After(now):
 			ids = append(ids, id)
 			one.asked = now
@@ -358,10 +312,8 @@ func (k *keeper) again() {
 	}
 }
 
-// answered passes an answer to the callers of its lease.
-func (k *keeper) answered(res *LeaseKeepAliveResponse, now time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+// answeredLocked processes an answer of the present stream.
+func (k *keeper) answeredLocked(res *LeaseKeepAliveResponse, now time.Time) {
 	id := LeaseID(res.ID)
 	one := k.mu.kept[id]
 	k.mu.heard = now
@@ -379,13 +331,17 @@ func (k *keeper) answered(res *LeaseKeepAliveResponse, now time.Time) {
 		k.wake()
 		return
 	}
+	k.renewedLocked(one, res, one.asked, now)
+	one.asked = time.Time{}
+}
+
+// renewedLocked passes an answer to the callers of its lease. asked is the time of the request, or zero if there was none.
+func (k *keeper) renewedLocked(one *kept, res *LeaseKeepAliveResponse, asked, now time.Time) {
 	// The member restarted the TTL between the request and the answer, so counting from the request is safe.
-	ttl := lifeOf(res.TTL)
-	if since := one.asked; !since.IsZero() {
-		one.deadline = since.Add(ttl)
-		k.mu.takes = max(now.Sub(since), k.mu.takes/2)
+	if ttl := lifeOf(res.TTL); !asked.IsZero() {
+		one.next, one.deadline = asked.Add(ttl/3), asked.Add(ttl)
+		k.mu.takes = max(now.Sub(asked), k.mu.takes/2)
 	}
-	one.next, one.asked = now.Add(ttl/3), time.Time{}
 	for out := range one.listeners {
 		select {
 		case out <- res:

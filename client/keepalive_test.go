@@ -168,7 +168,7 @@ func TestLeasesAtASlowMemberAreKept(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := startNear(t, func(c *received) error {
 					return serveKeepAlive(c, func(int64) int64 {
-						time.Sleep(one.takes)
+						c.pause(one.takes)
 						return one.ttl
 					})
 				})
