@@ -19,6 +19,8 @@ const (
 	absentShare = 4
 	// pinnedBytes limits the log while a snapshot is being sent, and while its receiver catches up.
 	pinnedBytes = 512 << 20
+	// trimSteps lets the entries for a follower exceed their limit, until 1/trimSteps of them can be dropped.
+	trimSteps = 16
 )
 
 // trim drops applied entries from memory.
@@ -45,7 +47,10 @@ func (r *Core) trim() {
 	if !catchingUp {
 		r.copy.catchingUp = 0
 	}
-	node.Compact(upTo)
+	// Compact copies the list of the remaining entries. While a follower makes that list long, it is cut in large steps.
+	if applied := node.LogBytes() - node.UnappliedBytes(); upTo == old || upTo >= node.Excess(applied-applied/trimSteps) {
+		node.Compact(upTo)
+	}
 }
 
 // droppableWithout returns the last entry that need not be kept for a member that does not answer. So a restart

@@ -89,3 +89,19 @@ func TestTrim_TheReceiverOfASnapshotSurvivesABurst(t *testing.T) {
 	c.tick()
 	require.Zero(t, c.rejoin(3, leader))
 }
+
+func TestTrim_ALongLogIsNotCopiedAtEachTick(t *testing.T) {
+	c := newSites(t, 2, true)
+	leader, id := c.elect(1), uint64(1000)
+	c.lose = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgApp }
+	c.put(leader, &id, 500, 64<<10)
+	c.put(leader, &id, 522, 64<<10) // the limit for a follower is reached
+	beginnings := map[uint64]bool{}
+	for range 100 {
+		c.put(leader, &id, 1, 64<<10)
+		c.tick()
+		beginnings[leader.node.First()] = true
+		require.Less(t, leader.node.LogBytes(), int64(69<<20))
+	}
+	require.Len(t, beginnings, 2)
+}
