@@ -33,6 +33,10 @@ const (
 	lateOdds   = 6
 )
 
+// echoes is the number of late copies of the answer to a read barrier on an unreliable link. A single copy would
+// seldom arrive while a later barrier is pending.
+const echoes = 20
+
 // send sends a message to another host.
 func (n *network) send(from *host, m *raftpb.Message) {
 	data, err := proto.Marshal(m)
@@ -58,6 +62,11 @@ func (n *network) send(from *host, m *raftpb.Message) {
 	}
 	for range copies {
 		n.c.clock.after(n.delay(l), func() { n.deliver(l, m, data) })
+	}
+	if (n.foul > 0 || n.far(l)) && m.GetType() == raftpb.MsgReadIndexResp {
+		for range echoes {
+			n.c.clock.after(n.c.between(0, 5*time.Second), func() { n.deliver(l, m, data) })
+		}
 	}
 }
 
