@@ -14,6 +14,10 @@ const (
 	createPatience, renewPatience = 2 * time.Second, time.Second
 	// mostPatience caps both limits, which grow when members are slow.
 	mostPatience = 16 * time.Second
+	// busyPatience is how long events can postpone the timeout for one answer.
+	busyPatience = time.Minute
+	// holdTime is how long answerLimit.hold lasts.
+	holdTime = time.Minute
 )
 
 // answerLimit is an adaptive timeout for answers on a stream to a member. After a timeout, the next stream goes to
@@ -21,10 +25,12 @@ const (
 // to twice its latency, between least and mostPatience.
 type answerLimit struct {
 	least, limit time.Duration
-	since        time.Time   // when the wait for the next answer has begun
-	timer        *time.Timer // of the present stream; nil before the first one
-	member       string      // the address of the present stream's member
-	silent       string      // the address of the last member that timed out
+	since        time.Time     // when the wait for the next answer has begun
+	timer        *time.Timer   // of the present stream; nil before the first one
+	member       string        // the address of the present stream's member
+	silent       string        // the address of the last member that timed out
+	held         time.Duration // the lowest timeout until heldUntil
+	heldUntil    time.Time
 }
 
 func newAnswerLimit(least time.Duration) answerLimit { return answerLimit{least: least, limit: least} }
@@ -70,9 +76,28 @@ func (l *answerLimit) begin(end func()) *time.Timer {
 func (l *answerLimit) wait() {
 	if l.timer != nil {
 		l.since = time.Now()
-		l.timer.Reset(l.limit)
+		l.timer.Reset(l.timeout())
 	}
 }
+
+// timeout returns the limit, or the held one if that is higher.
+func (l *answerLimit) timeout() time.Duration {
+	if time.Now().Before(l.heldUntil) {
+		return max(l.limit, l.held)
+	}
+	return l.limit
+}
+
+// postpone restarts the running timer. It is called for events, because the answer may be queued behind them.
+func (l *answerLimit) postpone() {
+	if time.Since(l.since) < busyPatience {
+		l.timer.Reset(l.timeout())
+	}
+}
+
+// hold keeps quick answers from lowering the timeout for holdTime. On a slow link, one large response can take longer
+// than the timeout. The first answers of the next stream are quick, and then the same response is sent again.
+func (l *answerLimit) hold() { l.held, l.heldUntil = l.limit, time.Now().Add(holdTime) }
 
 // answered must be called for each answer. If more is set, it restarts the timer for the next answer.
 func (l *answerLimit) answered(more bool) {
@@ -84,4 +109,4 @@ func (l *answerLimit) answered(more bool) {
 }
 
 // exceeded must be called when a stream has ended because of the limit.
-func (l *answerLimit) exceeded() { l.limit, l.silent = min(2*l.limit, mostPatience), l.member }
+func (l *answerLimit) exceeded() { l.limit, l.silent = min(2*l.timeout(), mostPatience), l.member }

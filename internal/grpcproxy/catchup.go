@@ -13,6 +13,42 @@ import (
 // quiet is the time without a response after which a watcher counts as caught up.
 const quiet = 100 * time.Millisecond
 
+// turnTime is how long a watcher keeps its slot if other watchers wait for one. It is long because the events that gRPC
+// has buffered are dropped with the slot, and the member must send them again.
+const turnTime = 10 * time.Second
+
+// turn is the state of a watcher's own stream.
+type turn struct {
+	target  int64     // the member's revision when it created the watch
+	began   time.Time // when the member created the watch
+	stalled time.Time // when the last wait for the client ended
+	asked   bool      // progress was requested
+}
+
+// askProgress requests progress, once per turn. If the rest of the history has no events for the watcher, the answer
+// frees the slot before quiet has passed.
+func (t *turn) askProgress(up grpc.ClientStream) {
+	if !t.asked {
+		t.asked = true
+		_ = up.SendMsg(progressRequest()) // RecvMsg reports the error
+	}
+}
+
+// outcome is called with the header revision of a complete response with events or progress. It returns errCaughtUp,
+// errTurnOver, or nil if the stream goes on. contended means that other watchers wait for a slot.
+//
+// Being near is not enough: a few revisions can exceed the client's budget, and a shared watch does not wait for the client.
+// After a recent stall, more events are probably buffered.
+func (t *turn) outcome(revision int64, near, contended bool) error {
+	switch {
+	case near && revision >= t.target && (contended || time.Since(t.stalled) >= quiet):
+		return errCaughtUp
+	case contended && time.Since(t.began) >= turnTime:
+		return errTurnOver
+	}
+	return nil
+}
+
 // catchUpLocked lets a watcher read past events on a stream of its own. Flow control on that stream limits the member
 // to the pace of the client.
 func (g *group) catchUpLocked(w *watcher) {
@@ -24,18 +60,14 @@ func (g *group) catchUpLocked(w *watcher) {
 	})
 }
 
-// routineCatchUp runs until the watcher has ended or caught up. A watcher that has caught up joins a shared watch.
+// routineCatchUp runs until the watcher has ended, has caught up, or has used up its turn. A watcher that has caught up
+// joins a shared watch.
 func (w *watcher) routineCatchUp(ctx context.Context) {
 	cs, g := w.stream, w.stream.g
-	if !cs.room(budget / 2) {
+	if !cs.room(budget/2) || !cs.acquireSlot(ctx) {
 		return
 	}
-	select {
-	case cs.slots <- struct{}{}:
-		defer func() { <-cs.slots }()
-	case <-ctx.Done():
-		return
-	}
+	defer func() { <-cs.slots }()
 	creation := newAnswerLimit(createPatience)
 	for pause := firstPause; ; pause = min(2*pause, lastPause) {
 		err := w.follow(ctx, &creation)
@@ -44,12 +76,16 @@ func (w *watcher) routineCatchUp(ctx context.Context) {
 		}
 		g.mu.Lock()
 		open := w.open
-		if !w.gone && errors.Is(err, errCaughtUp) {
+		switch {
+		case w.gone:
+		case errors.Is(err, errCaughtUp):
 			g.gatherLocked(w)
+		case errors.Is(err, errTurnOver):
+			g.catchUpLocked(w)
 		}
 		g.unlock()
 		switch {
-		case err == nil, errors.Is(err, errCaughtUp), ctx.Err() != nil:
+		case err == nil, errors.Is(err, errCaughtUp), errors.Is(err, errTurnOver), ctx.Err() != nil:
 			return
 		case open:
 			cs.end(errBroken)
@@ -61,6 +97,21 @@ func (w *watcher) routineCatchUp(ctx context.Context) {
 		sleep(ctx, pause)
 	}
 }
+
+// acquireSlot blocks until a slot is free. It returns false if ctx ends first.
+func (cs *clientStream) acquireSlot(ctx context.Context) bool {
+	cs.queued.Add(1)
+	defer cs.queued.Add(-1)
+	select {
+	case cs.slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// errTurnOver is returned by follow if the watcher must release its slot and wait for another one.
+var errTurnOver = errors.New("turn is over")
 
 // errCaughtUp is returned by follow if a shared watch can take over.
 var errCaughtUp = errors.New("caught up")
@@ -75,7 +126,7 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 		return err
 	}
 	g.mu.Lock()
-	next := w.next
+	next, overflowed := w.next, w.overflowed
 	g.mu.Unlock()
 	if err := up.SendMsg(createRequest(w.interest, 1, next, w.notify)); err != nil {
 		return up.RecvMsg(new(raw))
@@ -83,6 +134,11 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 	silent := creation.begin(func() { cancel(errHangs) })
 	defer silent.Stop()
 	creation.wait()
+	var t turn
+	// An upstream member may answer before the old events. A watcher that has overflowed would then overflow again.
+	if !overflowed && w.stream.queued.Load() > 0 {
+		t.askProgress(up)
+	}
 	for complete := false; ; { // complete: the last message has ended a response
 		var message raw
 		if complete {
@@ -102,10 +158,13 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 		}
 		g.p.sawRevision(r.header.revision)
 		silent.Stop()
-		if ended, err := w.receive(&r); ended || err != nil {
+		if ended, err := w.receive(&r, &t); ended || err != nil {
 			return err
 		}
 		complete = !r.fragment
+		if len(r.events) > 0 && r.header.revision < t.target {
+			t.askProgress(up)
+		}
 	}
 }
 
@@ -121,22 +180,30 @@ func receiveUnlessQuiet(up grpc.ClientStream, message *raw, cancel context.Cance
 }
 
 // receive handles a response of the watcher's own stream. It blocks until the client has room for events.
-func (w *watcher) receive(r *response) (ended bool, err error) {
-	g := w.stream.g
+func (w *watcher) receive(r *response, t *turn) (ended bool, err error) {
+	cs, g := w.stream, w.stream.g
+	if r.created {
+		t.target, t.began = r.header.revision, time.Now()
+	} else if r.id == refusedID { // the answer to turn.askProgress
+		return false, t.outcome(r.header.revision, true, cs.queued.Load() > 0)
+	}
 	for {
-		if len(r.events) > 0 && !w.stream.room(budget/2) {
-			return true, nil
+		if len(r.events) > 0 && !cs.rpc.Writable(budget/2, func() {}) {
+			if !cs.room(budget / 2) {
+				return true, nil
+			}
+			t.stalled = time.Now()
 		}
 		g.mu.Lock()
 		taken := g.takeLocked(w, r)
 		ended = w.gone || r.canceled || w.answer != nil && !w.announced
-		near := !ended && len(r.events) > 0 && !r.fragment && g.nearLocked(w)
+		near := g.nearLocked(w)
 		g.unlock()
 		switch {
 		case ended:
 			return true, nil
-		case taken && near:
-			return false, errCaughtUp
+		case taken && len(r.events) > 0 && !r.fragment:
+			return false, t.outcome(r.header.revision, near, cs.queued.Load() > 0)
 		case taken:
 			return false, nil
 		}

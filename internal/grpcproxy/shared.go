@@ -172,6 +172,9 @@ func (g *group) follow(leaderless bool) error {
 				g.mu.Lock()
 				defer g.mu.Unlock()
 				g.mu.creation.exceeded()
+				if len(g.mu.creating) > 0 { // otherwise leaderlessTime has passed
+					g.mu.creation.hold()
+				}
 				return errHangs
 			}
 			return err
@@ -229,6 +232,9 @@ func (g *group) receive(r *response) error {
 	g.mu.Lock()
 	defer g.unlock()
 	g.mu.header = r.header
+	if len(r.events) > 0 && len(g.mu.creating) > 0 {
+		g.mu.creation.postpone()
+	}
 	sh := g.mu.byID[r.id]
 	switch {
 	case r.created:
@@ -374,6 +380,7 @@ func (g *group) handOutLocked(sh *shared, r *response) {
 		sh.reached = max(sh.reached, sh.last)
 	}
 	for _, w := range lagging {
+		w.overflowed = true
 		w.next = max(w.next, r.first()) // the revisions between the last events and these may be compacted
 		g.detachLocked(w)
 		g.catchUpLocked(w)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -102,13 +103,14 @@ const (
 
 // clientStream is a client's stream of watchers.
 type clientStream struct {
-	g     *group
-	rpc   *rpc.Stream
-	ctx   context.Context
-	slots chan struct{} // has an element for each watcher that catches up
-	once  sync.Once
-	ended chan struct{} // closed by end
-	why   error
+	g      *group
+	rpc    *rpc.Stream
+	ctx    context.Context
+	slots  chan struct{} // has an element for each watcher that catches up
+	queued atomic.Int64  // number of watchers that wait for a slot
+	once   sync.Once
+	ended  chan struct{} // closed by end
+	why    error
 
 	// All below is guarded by group.mu.
 	watchers  map[int64]*watcher
@@ -143,6 +145,8 @@ type watcher struct {
 	shared    *shared // nil while it is not attached to a shared watch
 	awaited   *shared // has it in shared.gathered; may be nil
 	at        int     // its index in shared.watchers or shared.gathered
+
+	overflowed bool // it has left a shared watch because the client had no room
 }
 
 // serve serves a client's stream.
