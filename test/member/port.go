@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -41,19 +42,33 @@ func Address() (string, error) {
 				return "", err
 			}
 		}
-		l, err := listen(block.first + block.used)
+		port := block.first + block.used
 		block.used++
-		if err == nil {
-			return l.Addr().String(), l.Close()
+		if err := probe(port); !errors.Is(err, syscall.EADDRINUSE) {
+			return loopback(port), err
 		}
 	}
+}
+
+// probe binds a socket to the port and closes it. It must not listen: if another goroutine starts a process, the child
+// has a copy of every socket until its exec, and the copy of a listening socket occupies the port.
+func probe(port int) error {
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer syscall.Close(fd)
+	if err := syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
+		return err
+	}
+	return syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port})
 }
 
 // nextBlock claims a free block. The earlier blocks stay claimed, because members may still use their ports.
 func nextBlock() error {
 	for _, n := range rand.Perm(blocks) {
 		first := lowestPort + n*portsOfBlock
-		if l, err := listen(first); err == nil {
+		if l, err := net.Listen("tcp", loopback(first)); err == nil {
 			block.owners, block.first, block.used = append(block.owners, l), first, 1
 			return nil
 		}
@@ -61,9 +76,7 @@ func nextBlock() error {
 	return errors.New("no block of ports is free")
 }
 
-func listen(port int) (net.Listener, error) {
-	return net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-}
+func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // Listen listens on an Address. The caller closes the listener.
 func Listen() (net.Listener, error) {
