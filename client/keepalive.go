@@ -57,6 +57,7 @@ type kept struct {
 	next      time.Time                                    // when the next request is due
 	asked     time.Time                                    // when the request was sent; zero after its answer
 	deadline  time.Time                                    // the lease counts as expired if it is not renewed by this time
+	ttl       time.Duration                                // the TTL in the last answer; zero before the first
 }
 
 // lifeOf converts a TTL in seconds to a Duration, capped to avoid overflow.
@@ -120,6 +121,9 @@ func (k *keeper) endLocked(id LeaseID) {
 	}
 	if !k.mu.kept[id].asked.IsZero() {
 		k.mu.stale[id]++
+	}
+	if k.mu.former != nil {
+		delete(k.mu.former.late, id) // the ID may be granted again, with a shorter TTL
 	}
 	delete(k.mu.kept, id)
 }
@@ -339,7 +343,7 @@ func (k *keeper) answeredLocked(res *LeaseKeepAliveResponse, now time.Time) {
 func (k *keeper) renewedLocked(one *kept, res *LeaseKeepAliveResponse, asked, now time.Time) {
 	// The member restarted the TTL between the request and the answer, so counting from the request is safe.
 	if ttl := lifeOf(res.TTL); !asked.IsZero() {
-		one.next, one.deadline = asked.Add(ttl/3), asked.Add(ttl)
+		one.ttl, one.next, one.deadline = ttl, asked.Add(ttl/3), asked.Add(ttl)
 		k.mu.takes = max(now.Sub(asked), k.mu.takes/2)
 	}
 	for out := range one.listeners {
@@ -368,13 +372,18 @@ func (k *keeper) dropLate(now time.Time) (left int, silent bool) {
 
 // patientLocked returns the time at which the stream counts as silent, for a lease with a pending request.
 // The wait starts at the request or at the last answer, whichever is later. It is the longest of: half the
-// time that the lease had left at the request, three times the estimated answer time, and leastPatience.
+// time that the lease had left at the request, three times the estimated answer time (at most half the TTL),
+// and leastPatience.
 func (k *keeper) patientLocked(one *kept) time.Time {
 	since := one.asked
 	if k.mu.heard.After(since) {
 		since = k.mu.heard
 	}
-	return since.Add(max(one.deadline.Sub(one.asked)/2, 3*k.mu.takes, leastPatience))
+	slow := 3 * k.mu.takes
+	if one.ttl > 0 {
+		slow = min(slow, one.ttl/2) // slower answers cannot keep the lease alive, and the estimate may be from another member
+	}
+	return since.Add(max(one.deadline.Sub(one.asked)/2, slow, leastPatience))
 }
 
 // openKeepAlive opens a stream of keep-alives, and adds its member to asked. It prefers a

@@ -55,10 +55,7 @@ func (s *keepStream) routineReceive(ctx context.Context, stream grpc.ClientStrea
 			s.broken <- err
 			return
 		}
-		if !s.answered.Swap(true) {
-			s.k.asked.keep(stream)
-		}
-		s.received(res, time.Now())
+		s.received(stream, res, time.Now())
 	}
 }
 
@@ -82,11 +79,14 @@ func (s *keepStream) retire(silent bool) {
 }
 
 // received passes an answer to the keeper.
-func (s *keepStream) received(res *LeaseKeepAliveResponse, now time.Time) {
+func (s *keepStream) received(stream grpc.ClientStream, res *LeaseKeepAliveResponse, now time.Time) {
 	k, id := s.k, LeaseID(res.ID)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if s.late == nil {
+		if !s.answered.Swap(true) {
+			k.asked.keep(stream)
+		}
 		k.closeFormerLocked()
 		k.answeredLocked(res, now)
 		return
