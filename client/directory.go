@@ -101,6 +101,18 @@ func (d *directory) anyWell() bool {
 	return false
 }
 
+// allSilent reports whether all endpoints are doubtful because they do not answer their checks.
+func (d *directory) allSilent() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, one := range d.health {
+		if !one.doubtful.Load() || one.leaderless.Load() {
+			return false
+		}
+	}
+	return true
+}
+
 func (d *directory) texts() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

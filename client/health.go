@@ -36,6 +36,8 @@ type health struct {
 	endpoint string
 	// doubtful is set while the member does not answer or has no leader. Calls prefer others.
 	doubtful atomic.Bool
+	// leaderless is set if the member answered its last check with errs.NoLeader.
+	leaderless atomic.Bool
 	// arrivals counts the reads of data from the member; see leastArrival.
 	arrivals atomic.Uint64
 
@@ -107,10 +109,9 @@ func (c *Client) try(ctx context.Context, m method) *attempt {
 	return a
 }
 
-// check probes the member of an unanswered call. If the member is unhealthy, check marks it doubtful and, if the
-// call is a read, cancels the attempt as soon as it can be retried at a member that is not doubtful.
-// If the member is healthy, check
-// runs again when the call has waited twice as long, because a partitioned member still reports a leader for an
+// check probes the member of an unanswered call. If the member is unhealthy, check marks it doubtful. It then cancels
+// the attempt of a read, so that the read is retried, but not while all members are silent. If the member is healthy,
+// check runs again when the call has waited twice as long, because a partitioned member still reports a leader for an
 // election timeout.
 func (a *attempt) check() {
 	h := a.route.taken.Load()
@@ -126,7 +127,7 @@ func (a *attempt) check() {
 	a.c.doubt(h)
 	switch {
 	case !a.m.reads || a.state.Load() != attemptPending:
-	case !a.c.members.anyWell(): // the client's own link may be slow, and each new attempt would wait as long
+	case a.c.members.allSilent(): // the client's own link may be slow, and each new attempt would wait as long
 		time.AfterFunc(leastPatience, func() { a.c.tasks.Go(a.check) })
 	case a.state.CompareAndSwap(attemptPending, attemptSilent):
 		a.cancel()
@@ -164,6 +165,7 @@ func (c *Client) isWell(ctx context.Context, h *health, leader bool) bool {
 	}
 	arrivals := h.arrivals.Load()
 	err := translate(ctx, c.conn.Invoke(outgoing(ctx, ""), methodHealth, &healthpb.HealthCheckRequest{}, &healthpb.HealthCheckResponse{}))
+	h.leaderless.Store(errors.Is(err, errs.NoLeader))
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return h.arrivals.Load() != arrivals

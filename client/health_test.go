@@ -420,3 +420,40 @@ func TestHealth_AWaitingReadGoesToTheMemberThatRecovers(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+// One member hangs, so the other one has no leader. Both are doubtful, but the second one can end these reads.
+func TestHealth_AReadDoesNotWaitIfAMemberOnlyLacksALeader(t *testing.T) {
+	for name, read := range map[string]func(*testing.T, *Client){
+		"serializable": func(t *testing.T, c *Client) {
+			_, err := c.Get(within(t, 10*time.Minute), "k", WithSerializable())
+			require.NoError(t, err)
+		},
+		"leader required": func(t *testing.T, c *Client) {
+			_, err := c.Get(WithRequireLeader(within(t, 10*time.Minute)), "k")
+			require.ErrorIs(t, err, errs.NoLeader)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a := startNear(t, func(c *received) error {
+					<-c.ctx.Done()
+					return c.ctx.Err()
+				})
+				b := startNear(t, func(c *received) error {
+					if md, _ := metadata.FromIncomingContext(c.ctx); len(md.Get(requireLeader)) > 0 {
+						return answer(errs.Status(errs.NoLeader))
+					}
+					return well(2)(c)
+				})
+				c := connectTo(t, Config{Endpoints: []string{a.address, b.address}})
+				for b.count(methodPut) == 0 { // makes b doubtful
+					_, err := c.Put(within(t, time.Second), "k", "v")
+					require.Error(t, err)
+				}
+				for a.count(methodRange) == 0 {
+					read(t, c)
+				}
+			})
+		})
+	}
+}
