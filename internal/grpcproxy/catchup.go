@@ -136,7 +136,8 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 	creation.wait()
 	var t turn
 	// An upstream member may answer before the old events. A watcher that has overflowed would then overflow again.
-	if !overflowed && w.stream.queued.Load() > 0 {
+	// A negative revision would reach a shared watch before that member cancels the watcher.
+	if !overflowed && next > 0 && w.stream.queued.Load() > 0 {
 		t.askProgress(up)
 	}
 	for complete := false; ; { // complete: the last message has ended a response

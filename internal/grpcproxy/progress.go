@@ -97,7 +97,7 @@ func (g *group) progressedLocked(r *response) {
 			for _, w := range cs.watchers {
 				// An upstream member may send the answer to an earlier request before the old events of a new watch.
 				if r.header.revision > w.shared.begun {
-					w.progress = r.header.revision
+					w.progress, w.shared.progressed = r.header.revision, true
 				}
 			}
 		}

@@ -30,6 +30,8 @@ type shared struct {
 	events  bool  // last is the revision of an event
 	partial bool  // the last response was a fragment, and more follow
 
+	progressed bool // a watcher got a requested progress response since the member last created the watch
+
 	gathered []*watcher // watchers that wait for the member to create the watch
 	watchers []*watcher
 }
@@ -285,6 +287,11 @@ func (g *group) receive(r *response) error {
 // canceledLocked ends a watcher after the member has canceled its shared watch. If the cause is a compaction of
 // revisions that only other watchers needed, the watcher moves to another watch instead.
 func (g *group) canceledLocked(w *watcher, r *response) {
+	if w.shared.progressed {
+		// If the watch had really passed the compacted revision, the member would not cancel it.
+		// An upstream member may report progress before the old events.
+		w.progress = 0
+	}
 	next := max(w.next, w.shared.reached+1, w.progress+1)
 	if r.compacted == 0 || next < r.compacted || w.open {
 		g.endLocked(w, r)
@@ -315,7 +322,7 @@ func (g *group) refusedLocked(sh *shared, r *response) {
 // createdLocked lets the gathered watchers join the new watch, or an older one with all events that they need.
 // If none has joined the new one, it is cancelled.
 func (g *group) createdLocked(sh *shared, r *response) {
-	sh.begun = r.header.revision
+	sh.begun, sh.progressed = r.header.revision, false
 	if sh.created || sh.dead {
 		return // it was resumed, or is not needed any more
 	}

@@ -204,6 +204,38 @@ func TestCatchUp_AsksForProgressAtOnceIfOthersWait(t *testing.T) {
 	})
 }
 
+func TestCatchUp_AsksForNoProgressWithANegativeRevision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScripted(t)
+		for range mostCatchUps + 2 {
+			s.client.ask(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: -5})
+			synctest.Wait()
+		}
+		w := s.accept()
+		w.send(scriptHead, &pb.WatchResponse{WatchId: w.WatchId, Canceled: true, CompactRevision: 50})
+		require.Len(t, s.creates, mostCatchUps)
+		require.Empty(t, s.asked)
+	})
+}
+
+// etcd 3.4.23 answers a progress request at once, and reports a compacted start revision up to 100 ms later.
+func TestWatch_EarlyProgressDoesNotHideACompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScripted(t)
+		s.p.sawRevision(scriptHead)
+		s.askPast("k")
+		w := s.accept()
+		require.True(t, s.client.next().Created)
+		require.NoError(t, s.client.SendMsg(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{}}))
+		<-s.asked
+		w.send(scriptHead+1, &pb.WatchResponse{WatchId: refusedID})
+		s.client.next()
+		w.send(scriptHead+1, &pb.WatchResponse{WatchId: w.WatchId, Canceled: true, CompactRevision: 50})
+		require.Empty(t, s.creates, "the watcher has skipped its history")
+		require.EqualValues(t, 50, s.client.next().CompactRevision)
+	})
+}
+
 func TestAnswerLimit_EventsPostponeTheTimeout(t *testing.T) {
 	const gap = createPatience / 2
 	// The member hangs after three events, or sends events and never answers.
