@@ -39,7 +39,7 @@ func (d *Data) Copy(ctx context.Context) (*Copy, error) {
 }
 
 // StopCopies makes running and later calls of Copy and ArchiveFormat2 fail with errs.Stopped. With a large
-// store, they take longer than a member has for its stop.
+// store, they take longer than a member has for its stop. For the same reason, deletions no longer rest.
 func (d *Data) StopCopies() { d.stopCopies(errs.Stopped) }
 
 // CopyContext returns the context for other long work on a copy or a snapshot. StopCopies ends it with the cause errs.Stopped.
@@ -51,7 +51,7 @@ func (c *Copy) Close() error { return errors.Join(c.closeStore(), c.remove()) }
 
 func (c *Copy) closeStore() error { return errors.Join(c.Store.Close(), c.fatal) }
 
-func (c *Copy) remove() error { return wrap(c.data.directory.fs.RemoveAll(c.dir)) }
+func (c *Copy) remove() error { return c.data.remove(c.dir) }
 
 // make makes the copy, verifies it, and opens it. Damage in the copy is reported as damage to the store.
 func (c *Copy) make(ctx context.Context) error {

@@ -41,8 +41,8 @@ type Options struct {
 	Room func(bytes int64) error
 	// RoomToReceive, if set, is like Room. Receive calls it with the size of the store that will replace the one in force.
 	RoomToReceive func(bytes int64) error
-	// Pace, if set, is called when the tables of a snapshot are about to be verified. The verification
-	// calls rest before each read, and rest may sleep to leave time for requests.
+	// Pace, if set, is called when the files of a snapshot are about to be verified or deleted. That work
+	// calls rest between its steps, and rest may sleep to leave time for requests.
 	Pace func() (rest func())
 	// AroundCheckpoint, if set, wraps the making of each copy of the store. It must call copy once and return its
 	// error.

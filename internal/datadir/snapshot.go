@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"etcd.alt/internal/store"
+	"etcd.alt/internal/unlink"
 )
 
 // snapshots has the copies of the store for other members, and the stores that were received from them. It is safe for
@@ -68,7 +69,7 @@ func (d *Data) Checkpoint() (store.Applied, error) {
 	s.mu.copies[a.Index] = dir
 	s.mu.Unlock()
 	if ok {
-		err = wrap(d.directory.fs.RemoveAll(old))
+		err = d.remove(old)
 	}
 	return a, err
 }
@@ -90,7 +91,7 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.
 		return nil, err
 	}
 	dir := d.copyDir()
-	a := &temporaryArchive{dir: dir}
+	a := &temporaryArchive{data: d, dir: dir}
 	bytes, err := from.DiskBytes()
 	if err == nil && d.options.Room != nil {
 		err = d.options.Room(int64(bytes))
@@ -102,7 +103,7 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.
 		a.archive, err = newArchive(d.directory.fs, dir)
 	}
 	if err != nil {
-		return nil, errors.Join(err, wrap(d.directory.fs.RemoveAll(dir)))
+		return nil, errors.Join(err, d.remove(dir))
 	}
 	return a, nil
 }
@@ -110,12 +111,13 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.
 // temporaryArchive reads a directory that is deleted when it is closed.
 type temporaryArchive struct {
 	*archive
-	dir string
+	data *Data
+	dir  string
 }
 
 // Close closes the archive and deletes its directory.
 func (a *temporaryArchive) Close() error {
-	return errors.Join(a.archive.Close(), wrap(a.fs.RemoveAll(a.dir)))
+	return errors.Join(a.archive.Close(), a.data.remove(a.dir))
 }
 
 // OpenCopy opens the copy that ends at entry index, read-only. The caller closes it.
@@ -150,7 +152,7 @@ func (d *Data) Discard(index uint64, failed func(error)) {
 	delete(s.mu.copies, index)
 	s.mu.Unlock()
 	if ok {
-		d.inBackground(func() error { return wrap(d.directory.fs.RemoveAll(dir)) }, failed)
+		d.inBackground(func() error { return d.remove(dir) }, failed)
 	}
 }
 
@@ -185,7 +187,7 @@ func (d *Data) ReceiveDatabase(index, term uint64, r io.Reader, fill func(path s
 		if err == nil {
 			err = d.fill(dir, func(to *store.Store) error { return fill(path, to) })
 		}
-		return errors.Join(err, wrap(d.directory.fs.RemoveAll(path)))
+		return errors.Join(err, d.remove(path))
 	})
 }
 
@@ -275,7 +277,7 @@ func (d *Data) receiveBy(index, term uint64, make func(dir string) error) error 
 		return fmt.Errorf("datadir: %d snapshots that were received wait to be installed", waiting)
 	}
 	if err := d.receive(in, make); err != nil {
-		return errors.Join(err, wrap(d.directory.fs.RemoveAll(d.directory.file(in.name))))
+		return errors.Join(err, d.remove(d.directory.file(in.name)))
 	}
 	s.mu.Lock()
 	s.mu.received = append(s.mu.received, in)
@@ -307,7 +309,7 @@ func (d *Data) Drop(index, term uint64, failed func(error)) {
 }
 
 func (d *Data) drop(in *received) error {
-	return errors.Join(in.store.Close(), wrap(d.directory.fs.RemoveAll(d.directory.file(in.name))))
+	return errors.Join(in.store.Close(), d.remove(d.directory.file(in.name)))
 }
 
 // dropReceived deletes all received stores that were not used.
@@ -404,7 +406,13 @@ func (d *Data) Switch(to *Received) (old *store.Store, err error) {
 // Retire closes and deletes a store that is no longer in force, after its last reader has finished. The work runs
 // in the background and reports an error to failed. Close waits for it, unless Options.Background is set.
 func (d *Data) Retire(old *store.Store, failed func(error)) {
-	d.inBackground(func() error { return errors.Join(old.Retire(), wrap(d.directory.fs.RemoveAll(old.Dir()))) }, failed)
+	d.inBackground(func() error { return errors.Join(old.Retire(), d.remove(old.Dir())) }, failed)
+}
+
+// remove deletes a copy or a store that is not in force. Until StopCopies, it frees the space in steps. A copy takes much
+// space, too, if a compaction has removed its files from the store.
+func (d *Data) remove(path string) error {
+	return wrap(unlink.All(d.copies, d.directory.fs, path, d.options.Pace()))
 }
 
 // inBackground runs the deletion of a store, and passes its error to failed. The caller is usually the raft loop, and

@@ -1,11 +1,12 @@
 package segment
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"etcd.alt/internal/unlink"
 )
 
 // waste has the replaced segments that no reader needs any more. If the last reader deleted a segment itself, its
@@ -38,30 +39,9 @@ func (w *waste) take() []string {
 // steps, and calls rest after each step.
 func (l *Log) clean(rest func()) error {
 	for _, path := range l.waste.take() {
-		if err := l.remove(path, rest); err != nil {
+		if err := unlink.File(context.Background(), l.o.FS, path, rest); err != nil {
 			return fmt.Errorf("segment: %w", err)
 		}
-	}
-	return nil
-}
-
-// remove deletes a segment. The deletion is durable before the file shrinks, so a crash never leaves a part of a segment.
-func (l *Log) remove(path string, rest func()) error {
-	var f vfs.File
-	if rest != nil {
-		if opened, err := l.o.FS.OpenReadWrite(path, vfs.WriteCategoryUnspecified); err == nil {
-			f = opened
-			defer f.Close() // frees the space that shrink has left
-		}
-	}
-	if err := l.o.FS.Remove(path); err != nil {
-		return err
-	}
-	if err := l.syncDir(); err != nil {
-		return err
-	}
-	if f != nil {
-		shrink(f, rest)
 	}
 	return nil
 }
