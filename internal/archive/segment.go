@@ -19,6 +19,7 @@ import (
 const (
 	format      = "etcd-archive-1 "
 	recordFrame = 8
+	timeBytes   = 8
 	// maxRecord limits the allocation that a damaged length field can cause.
 	maxRecord = 1 << 30
 	// readBytes is the size of the read buffer. It is small because often only the first line of a
@@ -55,6 +56,9 @@ type record struct {
 	at    time.Time
 	entry *raftpb.Entry
 }
+
+// size returns the number of bytes that append adds.
+func (r record) size() int { return recordFrame + timeBytes + proto.Size(r.entry) }
 
 func (r record) append(b []byte) ([]byte, error) {
 	begin := len(b)
@@ -124,7 +128,7 @@ func (r *segmentReader) next() (record, error) {
 		return record{}, err
 	}
 	length := int64(binary.LittleEndian.Uint32(frame[:]))
-	if r.left -= recordFrame; length > min(r.left, maxRecord) || length < 8 {
+	if r.left -= recordFrame; length > min(r.left, maxRecord) || length < timeBytes {
 		return record{}, io.EOF
 	}
 	b := make([]byte, length)
@@ -136,7 +140,7 @@ func (r *segmentReader) next() (record, error) {
 		return record{}, io.EOF
 	}
 	e := &raftpb.Entry{}
-	if err := proto.Unmarshal(b[8:], e); err != nil {
+	if err := proto.Unmarshal(b[timeBytes:], e); err != nil {
 		return record{}, fmt.Errorf("%s: %w", r.path, err)
 	}
 	return record{time.Unix(0, int64(binary.LittleEndian.Uint64(b))), e}, nil

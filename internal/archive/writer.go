@@ -88,6 +88,7 @@ type Writer struct {
 	newest   *raftpb.Entry // the last entry in the archive; nil if it is unknown
 	pruned   time.Time     // when makeRoom last pruned
 	segment  vfs.File
+	buffer   []byte // reused by batch
 	written  int    // bytes of the segment
 	afterGap bool   // entries are missing before next
 	since    int    // bytes of entries since the newest base was begun
@@ -279,7 +280,7 @@ func (w *Writer) appendRun(records []record) error {
 		w.endSegment()
 	}
 	for records = records[w.next-first:]; len(records) > 0; {
-		b, n, err := batch(records)
+		b, n, err := w.batch(records)
 		if err != nil {
 			return err
 		}
@@ -317,17 +318,17 @@ func (w *Writer) write(records []byte) error {
 // batchBytes limits the records that are written and synced at once. A single record may exceed it.
 const batchBytes = 1 << 20
 
-// batch encodes records up to batchBytes, and returns the encoding and the number of records in it.
-func batch(records []record) (b []byte, n int, err error) {
-	for n < len(records) {
-		before := len(b)
+// batch encodes records up to batchBytes, and returns the encoding and the number of records in it. The encoding is valid until
+// the next call.
+func (w *Writer) batch(records []record) (b []byte, n int, err error) {
+	b = w.buffer[:0]
+	for ; n < len(records) && (n == 0 || len(b)+records[n].size() <= batchBytes); n++ {
 		if b, err = records[n].append(b); err != nil {
 			return nil, 0, err
 		}
-		if n > 0 && len(b) > batchBytes {
-			return b[:before], n, nil
-		}
-		n++
+	}
+	if cap(b) <= 2*batchBytes { // the buffer of a larger record is not kept
+		w.buffer = b
 	}
 	return b, n, nil
 }
