@@ -101,7 +101,7 @@ func serveUnary(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall,
 		return
 	}
 	header(w)
-	_ = replies.write(w, "", "") // the status is sent; the client notices the incomplete JSON
+	_ = replies.write(w) // the status is sent; the client notices the incomplete JSON
 }
 
 func serveStream(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, body *requests, replies *replies) {
@@ -211,7 +211,7 @@ func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin 
 			begin()
 			header(w)
 		}
-		if replies.write(w, `{"result":`, "}\n") != nil {
+		if replies.write(w) != nil {
 			return
 		}
 		http.NewResponseController(w).Flush()

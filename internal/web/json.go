@@ -2,18 +2,26 @@ package web
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
+	"slices"
+	"strconv"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// jsonPiece is the number of bytes of a message that are converted to JSON at once. A decoded message and its
-// JSON form take many times the size of the encoded one.
-const jsonPiece = 32 << 10
+const (
+	// jsonPiece is the number of bytes of JSON that a jsonWriter collects before it writes them.
+	jsonPiece = 64 << 10
+	// base64Piece is the number of bytes of a value that are converted at once. A multiple of three needs no padding.
+	base64Piece = 3 * 4096
+)
 
 // compact returns m as JSON with the names of the .proto files. It removes the white space that protojson
 // adds at random.
@@ -27,132 +35,146 @@ func compact(m proto.Message) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// toJSON returns the result of compact for an encoded message of the same type as like.
-func toJSON(like protoreflect.Message, encoded []byte) ([]byte, error) {
-	m := like.New().Interface()
-	if err := proto.Unmarshal(encoded, m); err != nil {
-		return nil, err
-	}
-	return compact(m)
-}
-
-// jsonWriter writes the same bytes as toJSON returns, but converts a large message in pieces.
-// After the first error it does nothing.
+// jsonWriter converts encoded messages to the same JSON as compact, without decoding them first. It supports only the
+// kinds of fields that replies have: no maps, floats or lists of numbers. After the first error it writes nothing.
 type jsonWriter struct {
-	to  io.Writer
+	to  io.Writer // gets the text in pieces; if it is nil, all text stays in buf
+	buf []byte    // the text that is not written yet
 	err error
 }
 
-func (w *jsonWriter) write(b []byte) {
-	if w.err == nil {
-		_, w.err = w.to.Write(b)
-	}
-}
+func (w *jsonWriter) text(s string) { w.buf = append(w.buf, s...) }
 
-func (w *jsonWriter) text(s string) { w.write([]byte(s)) }
-
-func (w *jsonWriter) convert(like protoreflect.Message, encoded []byte) (text []byte) {
-	if w.err == nil {
-		text, w.err = toJSON(like, encoded)
-	}
-	return text
-}
-
-// message writes an encoded message of the same type as like.
-func (w *jsonWriter) message(like protoreflect.Message, encoded []byte) {
-	if len(encoded) <= jsonPiece {
-		w.write(w.convert(like, encoded))
+// flushIfFull writes the collected text if it has the size of a piece.
+func (w *jsonWriter) flushIfFull() {
+	if w.to == nil || len(w.buf) < jsonPiece {
 		return
 	}
+	if w.err == nil {
+		_, w.err = w.to.Write(w.buf)
+	}
+	w.buf = w.buf[:0]
+}
+
+// message converts an encoded message. JSON has the fields in the order of their declaration, which may differ from
+// their order in the encoding.
+func (w *jsonWriter) message(of protoreflect.MessageDescriptor, encoded []byte) {
+	type span struct{ begin, end int } // from the first value of a field to its last
+	fields := of.Fields()
+	spans := slices.Grow(make([]span, 0, 16), fields.Len())[:fields.Len()] // on the stack
+	for at := 0; at < len(encoded); {
+		number, _, size := protowire.ConsumeField(encoded[at:])
+		if size < 0 {
+			w.err = protowire.ParseError(size)
+			return
+		}
+		if f := fields.ByNumber(number); f != nil {
+			s := &spans[f.Index()]
+			if s.end == 0 {
+				s.begin = at
+			}
+			s.end = at + size
+		}
+		at += size
+	}
 	w.text("{")
-	fields, comma := like.Descriptor().Fields(), ""
-	for i := range fields.Len() {
-		f := jsonField{w: w, like: like, field: fields.Get(i), comma: comma}
-		if f.write(encoded) {
+	comma := ""
+	for i, s := range spans {
+		if s.end > 0 && w.err == nil && w.field(comma, fields.Get(i), encoded[s.begin:s.end]) {
 			comma = ","
 		}
 	}
 	w.text("}")
 }
 
-// jsonField writes one field of a large message.
-type jsonField struct {
-	w     *jsonWriter
-	like  protoreflect.Message
-	field protoreflect.FieldDescriptor
-	comma string // precedes the name
-	begun bool   // the name was written
-	piece []byte // encoded values that were not written yet, with their tags
+// wireValue is one value of an encoded field. Only the member for its wire type is set.
+type wireValue struct {
+	varint uint64
+	bytes  []byte
 }
 
-// write writes the values of the field in the encoded message, and reports whether there were any.
-// A field that is not a list must occur at most once, as in the output of every encoder.
-func (f *jsonField) write(encoded []byte) bool {
-	for len(encoded) > 0 && f.w.err == nil {
-		number, kind, size := protowire.ConsumeField(encoded)
-		if size < 0 {
-			f.w.err = protowire.ParseError(size)
-			break
+// nextValue returns the first value of a field, and the bytes after it. encoded must be valid and contain the field.
+func nextValue(field protowire.Number, encoded []byte) (v wireValue, rest []byte) {
+	for {
+		number, kind, tag := protowire.ConsumeTag(encoded)
+		value := encoded[tag:]
+		encoded = value[protowire.ConsumeFieldValue(number, kind, value):]
+		switch {
+		case number != field:
+			continue
+		case kind == protowire.VarintType:
+			v.varint, _ = protowire.ConsumeVarint(value)
+		case kind == protowire.BytesType:
+			v.bytes, _ = protowire.ConsumeBytes(value)
 		}
-		if number == f.field.Number() {
-			f.add(kind, encoded[:size])
+		return v, encoded
+	}
+}
+
+// field converts a field, and reports whether it appears in the JSON. encoded must end with a value of the field.
+func (w *jsonWriter) field(comma string, f protoreflect.FieldDescriptor, encoded []byte) bool {
+	var v wireValue
+	if f.IsList() {
+		w.name(comma, f)
+		for before := "["; len(encoded) > 0 && w.err == nil; before = "," {
+			v, encoded = nextValue(f.Number(), encoded)
+			w.text(before)
+			w.value(f, v)
+			w.flushIfFull()
 		}
-		encoded = encoded[size:]
+		w.text("]")
+		return true
 	}
-	f.flush()
-	if f.begun && f.field.IsList() {
-		f.w.text("]")
+	for len(encoded) > 0 { // as in a decoder, the last scalar counts, and messages are merged
+		earlier := v.bytes
+		if v, encoded = nextValue(f.Number(), encoded); len(earlier) > 0 && f.Message() != nil {
+			v.bytes = slices.Concat(earlier, v.bytes)
+		}
 	}
-	return f.begun
+	if v.varint == 0 && len(v.bytes) == 0 && !f.HasPresence() {
+		return false
+	}
+	w.name(comma, f)
+	w.value(f, v)
+	return true
 }
 
-// add takes one value with its tag.
-func (f *jsonField) add(kind protowire.Type, tagged []byte) {
-	if f.field.IsList() && len(f.piece)+len(tagged) > jsonPiece {
-		f.flush()
-	}
-	if len(tagged) <= jsonPiece || kind != protowire.BytesType || f.field.Message() == nil || f.field.IsMap() {
-		f.piece = append(f.piece, tagged...)
-		return
-	}
-	_, _, tag := protowire.ConsumeTag(tagged)
-	inner, _ := protowire.ConsumeBytes(tagged[tag:])
-	value := f.like.NewField(f.field)
-	if f.field.IsList() {
-		value = value.List().NewElement()
-	}
-	f.begin()
-	f.w.message(value.Message(), inner)
+func (w *jsonWriter) name(comma string, f protoreflect.FieldDescriptor) {
+	w.text(comma)
+	w.text(`"`)
+	w.text(f.TextName())
+	w.text(`":`)
 }
 
-// flush converts the piece as a message with only this field, and writes the values in it.
-func (f *jsonField) flush() {
-	if len(f.piece) == 0 {
-		return
-	}
-	text := f.w.convert(f.like, f.piece)
-	f.piece = f.piece[:0]
-	_, values, set := bytes.Cut(text, []byte(":")) // {"name":values}, or {} for a zero value
-	if !set {
-		return
-	}
-	values = values[:len(values)-1]
-	if f.field.IsList() {
-		values = values[1 : len(values)-1]
-	}
-	f.begin()
-	f.w.write(values)
-}
-
-// begin writes the text that precedes a value.
-func (f *jsonField) begin() {
-	switch {
-	case f.begun:
-		f.w.text(",")
-	case f.field.IsList():
-		f.w.text(f.comma + `"` + f.field.TextName() + `":[`)
+func (w *jsonWriter) value(f protoreflect.FieldDescriptor, v wireValue) {
+	switch f.Kind() {
+	case protoreflect.MessageKind:
+		w.message(f.Message(), v.bytes)
+	case protoreflect.BytesKind:
+		w.text(`"`)
+		for piece := range slices.Chunk(v.bytes, base64Piece) {
+			w.buf = base64.StdEncoding.AppendEncode(w.buf, piece)
+			w.flushIfFull()
+		}
+		w.text(`"`)
+	case protoreflect.StringKind: // strings are rare and short, and encoding/json escapes them differently
+		w.buf, w.err = protojson.MarshalOptions{}.MarshalAppend(w.buf, wrapperspb.String(string(v.bytes)))
+	case protoreflect.BoolKind:
+		w.buf = strconv.AppendBool(w.buf, v.varint != 0)
+	case protoreflect.Int64Kind:
+		w.buf = append(strconv.AppendInt(append(w.buf, '"'), int64(v.varint), 10), '"')
+	case protoreflect.Uint64Kind:
+		w.buf = append(strconv.AppendUint(append(w.buf, '"'), v.varint, 10), '"')
+	case protoreflect.Uint32Kind:
+		w.buf = strconv.AppendUint(w.buf, uint64(uint32(v.varint)), 10)
+	case protoreflect.EnumKind:
+		number := protoreflect.EnumNumber(v.varint)
+		if known := f.Enum().Values().ByNumber(number); known != nil {
+			w.buf = strconv.AppendQuote(w.buf, string(known.Name()))
+		} else {
+			w.buf = strconv.AppendInt(w.buf, int64(number), 10)
+		}
 	default:
-		f.w.text(f.comma + `"` + f.field.TextName() + `":`)
+		w.err = fmt.Errorf("cannot convert the %v field %s to JSON", f.Kind(), f.FullName())
 	}
-	f.begun = true
 }

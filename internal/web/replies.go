@@ -1,9 +1,10 @@
 package web
 
 import (
-	"bytes"
 	"context"
 	"io"
+	"slices"
+	"sync"
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
@@ -34,9 +35,13 @@ type replies struct {
 	memory   *semaphore.Weighted
 	held     int64
 	streamed bool // each reply is a line
-	// The reply that next has received. A small one is in text as JSON, a large one is still encoded.
-	text, encoded []byte
+	// The reply that next has received. It is in text as JSON, or still encoded if it is written in pieces.
+	text    *[]byte // from textBuffers
+	encoded []byte
 }
+
+// textBuffers has the buffers for JSON, so that an idle stream needs none.
+var textBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // next receives the next reply. It returns io.EOF after the last one.
 func (r *replies) next(ctx context.Context) error {
@@ -44,36 +49,42 @@ func (r *replies) next(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(m) > jsonPiece {
+	r.text = textBuffers.Get().(*[]byte)
+	if len(m) > smallReply && !r.isWhole(len(m)) {
 		r.encoded = m
 		return nil
 	}
-	if r.text, err = toJSON(r.method.Response.Zero(), m); err != nil {
+	*r.text = slices.Grow((*r.text)[:0], len(m)*3/2) // base64 adds a third
+	if err := r.convert(nil, m); err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
 	return nil
 }
 
-// write writes the reply that next has received, between the texts before and after, and releases it.
-// After an error the JSON is incomplete.
-func (r *replies) write(to io.Writer, before, after string) error {
-	defer r.release()
-	w := jsonWriter{to: to}
-	if r.encoded == nil {
-		w.text(before + string(r.text) + after)
-		return w.err
+// convert converts a reply to JSON. It writes full pieces to the writer, if there is one, and leaves the rest in r.text.
+func (r *replies) convert(to io.Writer, encoded []byte) error {
+	w := jsonWriter{to: to, buf: (*r.text)[:0]}
+	if r.streamed {
+		w.text(`{"result":`)
 	}
-	var line bytes.Buffer
-	if r.isWhole(len(r.encoded)) {
-		w.to = &line
+	w.message(r.method.Response.Descriptor(), encoded)
+	if r.streamed {
+		w.text("}\n")
 	}
-	w.text(before)
-	w.message(r.method.Response.Zero(), r.encoded)
-	w.text(after)
-	if w.to = to; line.Len() > 0 {
-		w.write(line.Bytes())
-	}
+	*r.text = w.buf
 	return w.err
+}
+
+// write writes the reply that next has received, and releases it. After an error the JSON is incomplete.
+func (r *replies) write(to io.Writer) error {
+	defer r.release()
+	if r.encoded != nil {
+		if err := r.convert(to, r.encoded); err != nil {
+			return err
+		}
+	}
+	_, err := to.Write(*r.text)
+	return err
 }
 
 // isWhole reports whether a reply of this size is written at once.
@@ -99,5 +110,8 @@ func (r *replies) admit(ctx context.Context, size int) error {
 
 func (r *replies) release() {
 	r.memory.Release(r.held)
+	if r.text != nil && cap(*r.text) <= 2*jsonPiece {
+		textBuffers.Put(r.text)
+	}
 	r.held, r.text, r.encoded = 0, nil, nil
 }
