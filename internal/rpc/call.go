@@ -56,6 +56,7 @@ type Call struct {
 	heapIndex  int // index in conn.deadlines, from 1; 0 for none
 
 	recvWindow int64
+	lent       int64 // see lendWindowLocked
 	recvHeld   int64 // bytes received and not yet handled
 	early      int64
 	granted    int64
@@ -445,6 +446,7 @@ func (c *Conn) closeLocked(call *Call) {
 		call.early = 0
 	}
 	c.ungrantLocked(call)
+	c.mu.in.lent -= call.lent
 	if len(c.mu.rooms[mainLane].waiting)+len(c.mu.rooms[writeLane].waiting) > 0 || call.promised > 0 {
 		c.leaveRoomsLocked(call)
 	}

@@ -275,6 +275,7 @@ type inbound struct {
 	credit  int64 // bytes to credit; negative after an early credit
 	partial int64 // bytes of incomplete messages, credited early
 	granted int64 // stream windows granted beyond the initial one
+	lent    int64 // the sum of Call.lent
 	waiting []*Call
 	gone    int // about how many calls in waiting have ended
 
@@ -312,19 +313,38 @@ func (c *Conn) creditLocked(n int64) {
 	}
 }
 
-// creditStreamLocked opens the stream's window again, up to its initial size less the unhandled
+// creditStreamLocked opens the stream's window again, up to its size less the unhandled
 // bytes, once the increment is at least half of the initial size.
 func (c *Conn) creditStreamLocked(call *Call) {
 	if c.local != nil {
 		return
 	}
 	initial := int64(c.s.limits.StreamWindow)
-	owed := initial - call.recvWindow - call.recvHeld
+	owed := initial + call.lent - call.recvWindow - call.recvHeld
 	if owed < max(initial/2, 1) || call.remoteEnded || call.closed {
 		return
 	}
+	owed += c.lendWindowLocked(call)
 	call.recvWindow += owed
 	c.mu.out.ctl = appendWindowUpdate(c.mu.out.ctl, call.id, owed)
+}
+
+// lendWindowLocked enlarges the window of a web request while its handler reads the body, and returns the increment.
+// Otherwise an upload would take a round trip for each StreamWindow. All requests share half of ConnWindow, so
+// handlers that stop reading leave room for other calls. Streams get nothing, because they would keep it for long.
+func (c *Conn) lendWindowLocked(call *Call) int64 {
+	if call.m != nil || !call.oneReply {
+		return 0
+	}
+	shared := int64(c.s.limits.ConnWindow) / 2
+	wanted := call.h.contentLength
+	if wanted < 0 {
+		wanted = shared / 2
+	}
+	n := min(wanted-call.lent, shared-c.mu.in.lent)
+	call.lent += n
+	c.mu.in.lent += n
+	return n
 }
 
 // partialLocked counts n bytes of an incomplete message. The connection is credited at once, so

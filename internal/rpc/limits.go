@@ -61,7 +61,7 @@ type Limits struct {
 	// handled. The default is 4 MiB.
 	ConnWindow int
 	// StreamWindow is the initial receive window of a stream. Except for padding, it is extended only
-	// after the length prefix of a message has been accepted. The default is 64 KiB.
+	// after the length prefix of a message has been accepted, or while Options.Web reads a body. The default is 64 KiB.
 	StreamWindow int
 	// PartialBytes limits the bytes of incomplete messages per connection. The call that exceeds it
 	// fails with ResourceExhausted. Window grants beyond StreamWindow total at most half of it,
