@@ -193,7 +193,8 @@ func (g *Gateway) forward(client net.Conn) {
 // pass copies bytes in one direction until EOF, and then half-closes the destination. After an
 // error it closes both connections, which ends the other direction, too.
 func pass(to, from net.Conn) {
-	_, err := io.Copy(to, from)
+	// The wrappers keep io.Copy from using splice(2), which holds a pipe with two descriptors even while it is idle.
+	_, err := io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from})
 	if half, ok := to.(interface{ CloseWrite() error }); ok && err == nil {
 		err = half.CloseWrite()
 	}
