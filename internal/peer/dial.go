@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/netip"
 	"time"
+
+	"etcd.alt/internal/socket"
 )
 
 // dialer makes HTTP clients. They speak HTTP/1.1, follow no redirects and use no
@@ -92,18 +94,8 @@ func (c *impatient) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// Write writes b in pieces of up to 64 KiB. The time limit applies to each piece.
-func (c *impatient) Write(b []byte) (n int, err error) {
-	for err == nil && n < len(b) {
-		if err = c.SetWriteDeadline(time.Now().Add(c.write)); err != nil {
-			break
-		}
-		var k int
-		k, err = c.Conn.Write(b[n:min(len(b), n+eager)])
-		n += k
-	}
-	return n, err
-}
+// Write fails if the socket accepts no byte within the time limit.
+func (c *impatient) Write(b []byte) (int, error) { return socket.Patient(c.Conn, c.write).Write(b) }
 
 // discard reads the end of a short body, so that its connection can be used again, and closes
 // the body.

@@ -36,12 +36,9 @@ type outgoing struct {
 }
 
 func newOutgoing(l *link, k kind, conn net.Conn) *outgoing {
-	o := &outgoing{link: l, kind: k, conn: &impatient{Conn: conn, write: l.t.timing.idle}, end: conn, queue: newQueue(streamMessages, l.t.cfg.queueBytes())}
+	o := &outgoing{link: l, kind: k, conn: socket.Patient(conn, l.t.timing.idle), end: conn, queue: newQueue(streamMessages, l.t.cfg.queueBytes())}
 	if c, ok := conn.(*tls.Conn); ok {
 		o.end = c.NetConn()
-	}
-	if w, ok := socket.Gather(conn, l.t.timing.idle); ok {
-		o.conn = w
 	}
 	if k == streamMsgApp {
 		o.enc = &msgappEncoder{}

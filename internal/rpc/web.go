@@ -20,6 +20,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
+
+	"etcd.alt/internal/socket"
 )
 
 type protocol int
@@ -142,7 +144,7 @@ func (w *webServer) serveH1(rw http.ResponseWriter, r *http.Request) {
 // stopping.
 func (w *webServer) hand(nc net.Conn, br *bufio.Reader, state *tls.ConnectionState) bool {
 	nc.SetDeadline(time.Time{})
-	c := &h1Conn{Conn: nc, br: br, state: state, s: w.s}
+	c := &h1Conn{Conn: nc, br: br, state: state, s: w.s, out: socket.Patient(nc, w.s.limits.WriteStall)}
 	w.s.mu.Lock()
 	if w.s.mu.closed || w.s.mu.draining {
 		w.s.mu.Unlock()
@@ -187,6 +189,9 @@ type h1Conn struct {
 	state *tls.ConnectionState
 	s     *Server
 	once  sync.Once
+
+	writing sync.Mutex // guards out
+	out     io.Writer
 }
 
 func (c *h1Conn) Read(p []byte) (int, error) {
@@ -196,22 +201,25 @@ func (c *h1Conn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-// Write writes p in pieces of at most maxFrame bytes, and fails if a piece takes longer than
-// WriteStall.
+// Write fails, and closes the socket, if the client reads nothing for WriteStall.
 func (c *h1Conn) Write(p []byte) (int, error) {
-	total := 0
-	for {
-		c.Conn.SetWriteDeadline(time.Now().Add(c.s.limits.WriteStall))
-		n, err := c.Conn.Write(p[:min(len(p), maxFrame)])
-		total += n
-		if p = p[n:]; err != nil || len(p) == 0 {
-			return total, err
-		}
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	n, err := c.out.Write(p)
+	if err != nil {
+		rawClose(c.Conn)
 	}
+	return n, err
 }
 
-func (c *h1Conn) Close() error {
-	err := c.Conn.Close()
+// Close interrupts a running Write. In that case it skips the close_notify of TLS, which would wait behind the write.
+func (c *h1Conn) Close() (err error) {
+	if c.writing.TryLock() {
+		err = c.Conn.Close()
+		c.writing.Unlock()
+	} else {
+		rawClose(c.Conn)
+	}
 	c.once.Do(func() {
 		c.s.forget(c.Conn, nil)
 		c.s.wg.Done()

@@ -2,8 +2,6 @@ package rpc
 
 import (
 	"errors"
-	"io"
-	"os"
 	"time"
 
 	"etcd.alt/internal/socket"
@@ -157,7 +155,7 @@ func (c *Conn) startWriterLocked() {
 // Server.Close waits for it.
 func (c *Conn) routineWrite() {
 	defer c.s.wg.Done()
-	w, piece := c.blockingWriter()
+	w := socket.Patient(socket.Wrap(c.nc), c.s.limits.WriteStall)
 	o := &c.mu.out
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -176,32 +174,19 @@ func (c *Conn) routineWrite() {
 			c.roomNowLocked()
 			continue
 		}
-		b := o.sending[:min(len(o.sending), piece)]
+		b := o.sending[:min(len(o.sending), socket.GatherBytes)]
 		o.writing = true
 		c.mu.Unlock()
-		c.nc.SetWriteDeadline(time.Now().Add(c.s.limits.WriteStall))
 		n, err := w.Write(b)
 		c.mu.Lock()
 		o.writing = false
 		o.sending = o.sending[n:]
-		if err != nil && !(c.raw != nil && n > 0 && errors.Is(err, os.ErrDeadlineExceeded)) {
+		if err != nil {
 			c.dieLocked(err)
 			return
 		}
 		c.roomNowLocked()
 	}
-}
-
-// blockingWriter returns the writer for routineWrite, and the size of its pieces. A write of crypto/tls cannot be continued
-// after a timeout, so each of its pieces must pass within WriteStall. The other writers only have to make progress.
-func (c *Conn) blockingWriter() (w io.Writer, piece int) {
-	if c.raw != nil {
-		return c.raw, 64 << 10
-	}
-	if w, ok := socket.Gather(c.nc, c.s.limits.WriteStall); ok {
-		return w, socket.GatherBytes
-	}
-	return c.nc, 16 << 10
 }
 
 // roomNowLocked wakes the goroutines that wait for a smaller output buffer.

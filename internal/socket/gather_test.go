@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 
@@ -84,6 +85,21 @@ func TestGather_ProgressRenewsTheDeadline(t *testing.T) {
 	})
 	w, _ := Gather(server, time.Minute)
 	_, err := w.Write(make([]byte, GatherBytes))
+	require.NoError(t, err)
+}
+
+func TestGather_FindsRoomWithoutAWakeUp(t *testing.T) {
+	a, b := pair(t)
+	server, _ := secured(t, a, b)
+	room := time.Now().Add(100 * time.Millisecond)
+	a.(*conn).socket.out.init(func(_ int, b []byte) (int, error) {
+		if time.Now().Before(room) {
+			return -1, syscall.EAGAIN
+		}
+		return len(b), nil
+	})
+	w, _ := Gather(server, 2*time.Second)
+	_, err := w.Write([]byte("x"))
 	require.NoError(t, err)
 }
 

@@ -66,21 +66,12 @@ func (c *conn) hold(buffer *[]byte) {
 	c.writing.held = buffer
 }
 
-// release sends the bytes that were written since hold. Each system call has the time limit stall.
+// release sends the bytes that were written since hold. It fails after the duration stall without progress.
 func (c *conn) release(stall time.Duration) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	rest := *c.writing.held
 	c.writing.held = nil
-	for len(rest) > 0 {
-		if err := c.SetWriteDeadline(time.Now().Add(stall)); err != nil {
-			return err
-		}
-		n, err := c.socket.writeSome(rest)
-		if err != nil {
-			return err
-		}
-		rest = rest[n:]
-	}
-	return nil
+	_, err := retrier{c.socket, c, stall}.Write(rest)
+	return err
 }

@@ -90,16 +90,10 @@ func (s *Socket) Read(b []byte) (int, error) {
 func (s *Socket) Write(b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
 		var n int
-		n, err = s.writeSome(b[written:])
+		n, err = s.out.run(s.rc.Write, b[written:], true)
 		written += n
 	}
-	return written, err
-}
-
-// writeSome waits until the socket accepts at least one byte.
-func (s *Socket) writeSome(b []byte) (int, error) {
-	n, err := s.out.run(s.rc.Write, b, true)
-	return n, named("write", err)
+	return written, named("write", err)
 }
 
 // named adds the name of the system call that has failed.
