@@ -144,10 +144,11 @@ func TestWebSocket_RunsNoCallWithoutARequest(t *testing.T) {
 
 // socketPair returns both ends of a WebSocket.
 func socketPair(t *testing.T) (*socketWriter, *websocket.Conn) {
-	accepted := make(chan *websocket.Conn, 1)
+	accepted := make(chan *socketWriter, 1)
 	address := serveBehind(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if c, err := websocket.Accept(w, r, nil); err == nil {
-			accepted <- c
+		under := &hijacked{ResponseWriter: w}
+		if c, err := websocket.Accept(under, r, nil); err == nil {
+			accepted <- &socketWriter{ctx: t.Context(), conn: c, under: under.conn}
 			<-c.CloseRead(t.Context()).Done()
 		}
 	}), nil)
@@ -155,7 +156,7 @@ func socketPair(t *testing.T) (*socketWriter, *websocket.Conn) {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.CloseNow() })
 	client.SetReadLimit(-1)
-	return &socketWriter{ctx: t.Context(), conn: <-accepted}, client
+	return <-accepted, client
 }
 
 func TestSocketWriter_SendsEachLineAsOneMessage(t *testing.T) {
