@@ -14,8 +14,10 @@ func (t *tool) bytesText(b []byte) string {
 		return string(b)
 	}
 	var s strings.Builder
+	s.Grow(4 * len(b))
 	for _, c := range b {
-		fmt.Fprintf(&s, `\x%02x`, c)
+		const digits = "0123456789abcdef"
+		s.Write([]byte{'\\', 'x', digits[c>>4], digits[c&15]})
 	}
 	return s.String()
 }
