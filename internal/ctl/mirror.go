@@ -149,16 +149,17 @@ func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 			fmt.Fprintf(t.stderr, "To continue the mirror, add --rev %d\n", m.next)
 		}
 	}()
-	if m.next = rev; rev > 0 {
-		return endedBy(ctx, m.follow(ctx, m.from.Watch(watching, m.prefix, client.WithPrefix(), client.WithRev(rev))))
+	if m.next = rev; rev <= 0 {
+		source := mirrors.NewSyncer(m.from, m.prefix, 0)
+		if err := m.copyAll(ctx, source); err != nil {
+			fmt.Fprintf(t.stderr, "The first copy is incomplete: it has ended after %d keys\n", m.copied.Load())
+			return endedBy(ctx, err)
+		}
+		m.next = source.Revision() + 1
 	}
-	source := mirrors.NewSyncer(m.from, m.prefix, 0)
-	if err := m.copyAll(ctx, source); err != nil {
-		fmt.Fprintf(t.stderr, "The first copy is incomplete: it has ended after %d keys\n", m.copied.Load())
-		return endedBy(ctx, err)
-	}
-	m.next = source.Revision() + 1
-	return endedBy(ctx, m.follow(ctx, source.SyncUpdates(watching)))
+	// Without progress notifications, the watch of a quiet prefix would resume at a compacted revision.
+	changes := m.from.Watch(watching, m.prefix, client.WithPrefix(), client.WithRev(m.next), client.WithProgressNotify())
+	return endedBy(ctx, m.follow(ctx, changes))
 }
 
 // copyAll copies the keys at one revision.
@@ -191,6 +192,10 @@ func (m *mirror) follow(ctx context.Context, changes client.WatchChan) error {
 				m.next = 0 // the mirror cannot continue
 			}
 			return err
+		}
+		if res.IsProgressNotify() {
+			m.next = max(m.next, res.Header.GetRevision()+1)
+			continue
 		}
 		clear(places)
 		var ops []change

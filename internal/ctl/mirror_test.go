@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 	"etcd.alt/test/member"
 )
@@ -20,4 +22,34 @@ func TestMirror_ReportsAnInterruptedFirstCopy(t *testing.T) {
 	var stderr strings.Builder
 	require.NoError(t, (&tool{stderr: &stderr}).runMirror(signalled, &mirror{from: source, bar: &progress{}}, 0))
 	require.Equal(t, "The first copy is incomplete: it has ended after 0 keys\n", stderr.String())
+}
+
+func TestMirror_AdvancesWhileItsPrefixIsQuiet(t *testing.T) {
+	quiet := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		var request etcdserverpb.WatchRequest
+		if err := stream.RecvMsg(&request); err != nil {
+			return err
+		}
+		create := request.GetCreateRequest()
+		answers := []*etcdserverpb.WatchResponse{{Created: true}}
+		if create.GetProgressNotify() {
+			answers = append(answers, &etcdserverpb.WatchResponse{})
+		}
+		for _, answer := range append(answers, &etcdserverpb.WatchResponse{Canceled: true, CancelReason: "the end"}) {
+			answer.Header, answer.WatchId = header(900), create.GetWatchId()
+			if err := stream.SendMsg(answer); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+	address := listen(t)
+	go quiet.Serve(address)
+	defer quiet.Stop()
+	source, err := client.New(t.Context(), client.Config{Endpoints: []string{address.Addr().String()}})
+	require.NoError(t, err)
+	defer source.Close()
+	var stderr strings.Builder
+	require.ErrorContains(t, (&tool{stderr: &stderr}).runMirror(t.Context(), &mirror{from: source}, 5), "the end")
+	require.Equal(t, "To continue the mirror, add --rev 901\n", stderr.String())
 }
