@@ -15,8 +15,13 @@ import (
 	"etcd.alt/client"
 )
 
-// pageSize is the number of keys in one request of SyncBase.
-const pageSize = 1000
+// The sizes of the pages of SyncBase. A request can limit only the number of keys, so the bytes are estimated from
+// the previous page.
+const (
+	firstPageKeys = 32
+	maxPageKeys   = 1000
+	pageBytes     = 16 << 20
+)
 
 // Syncer reads the keys with a prefix at one revision, and the changes after it. It must be used by one
 // goroutine at a time.
@@ -45,8 +50,8 @@ func (s *Syncer) SyncBase(ctx context.Context) iter.Seq2[*client.GetResponse, er
 		if key == "" {
 			key = "\x00"
 		}
-		for {
-			page, err := s.client.Get(ctx, key, client.WithRange(end), client.WithRev(s.revision), client.WithLimit(pageSize))
+		for limit := int64(firstPageKeys); ; {
+			page, err := s.client.Get(ctx, key, client.WithRange(end), client.WithRev(s.revision), client.WithLimit(limit))
 			if err != nil {
 				yield(nil, err)
 				return
@@ -56,7 +61,7 @@ func (s *Syncer) SyncBase(ctx context.Context) iter.Seq2[*client.GetResponse, er
 			}
 			next := ""
 			if page.More {
-				next = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
+				next, limit = string(page.Kvs[len(page.Kvs)-1].Key)+"\x00", nextLimit(page.Kvs)
 			}
 			if !yield(page, nil) || next == "" {
 				return
@@ -64,6 +69,15 @@ func (s *Syncer) SyncBase(ctx context.Context) iter.Seq2[*client.GetResponse, er
 			key = next
 		}
 	}
+}
+
+// nextLimit returns the number of keys for the page after one that is not empty.
+func nextLimit(page []*client.KeyValue) int64 {
+	var bytes int64
+	for _, kv := range page {
+		bytes += int64(len(kv.Key) + len(kv.Value))
+	}
+	return min(max(pageBytes*int64(len(page))/max(bytes, 1), 1), maxPageKeys)
 }
 
 // SyncUpdates watches all changes after the revision of the copy. If that revision is not known yet, because

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -109,4 +110,19 @@ func TestSyncer_LeavesNothingOut(t *testing.T) {
 			require.Equal(t, s.Revision()+int64(got), e.Kv.ModRevision)
 		}
 	}
+}
+
+func TestSyncBase_ReadsFewerKeysIfValuesAreLarge(t *testing.T) {
+	c, stop := connect(t.Context())
+	defer stop()
+	for i := range 50 {
+		_, err := c.Put(t.Context(), fmt.Sprint(i), strings.Repeat("v", 1_000_000))
+		require.NoError(t, err)
+	}
+	var keys []int
+	for page, err := range mirror.NewSyncer(c, "", 0).SyncBase(t.Context()) {
+		require.NoError(t, err)
+		keys = append(keys, len(page.Kvs))
+	}
+	require.Equal(t, []int{32, 16, 2}, keys)
 }
