@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"etcd.alt/api/errs"
@@ -203,8 +205,9 @@ func (l *leasing) revoke(ctx context.Context, c *Client, res *TxnResponse) error
 	l.mu.Lock()
 	id := l.mu.lease
 	l.mu.Unlock()
-	asked := map[string]int64{} // by leasing key: the revision of the revoke request
-	for _, r := range res.Responses {
+	asked := make([]revokeRequests, len(res.Responses)) // by span, because the user may lack permission for the keys between spans
+	for i, r := range res.Responses {
+		asked[i] = revokeRequests{}
 		for _, kv := range r.GetResponseRange().Kvs {
 			if id != 0 && LeaseID(kv.Lease) == id {
 				l.drop(string(kv.Key[len(l.prefix):]), res.Header.Revision+1)
@@ -222,25 +225,41 @@ func (l *leasing) revoke(ctx context.Context, c *Client, res *TxnResponse) error
 				return err
 			}
 			if answer.Succeeded {
-				asked[string(kv.Key)] = answer.Header.Revision
+				asked[i][string(kv.Key)] = answer.Header.Revision
 			}
 		}
 	}
-	for key, revision := range asked {
-		if err := awaitDelete(ctx, c, key, revision); err != nil {
+	for _, requests := range asked {
+		if err := requests.await(ctx, c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// awaitDelete blocks until key is deleted after revision. It also returns nil if the history after
-// revision has been compacted.
-func awaitDelete(ctx context.Context, c *Client, key string, revision int64) error {
+// revokeRequests has the revision of each unanswered revoke request, by leasing key.
+type revokeRequests map[string]int64
+
+// await blocks until each key is deleted after its request. It also returns nil if that history has been compacted.
+// The keys share one watch, because each watch reads the whole history since its revision.
+func (r revokeRequests) await(ctx context.Context, c *Client) error {
+	if len(r) == 0 {
+		return nil
+	}
+	keys := slices.Sorted(maps.Keys(r)) // the order of the requests
+	options := []OpOption{WithRev(r[keys[0]] + 1), WithFilterPut()}
+	if len(keys) > 1 {
+		options = append(options, WithRange(keys[len(keys)-1]+"\x00"))
+	}
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for res := range c.Watch(watching, key, WithRev(revision+1), WithFilterPut()) {
-		if len(res.Events) > 0 || errors.Is(res.Err(), errs.Compacted) {
+	for res := range c.Watch(watching, keys[0], options...) {
+		for _, e := range res.Events {
+			if key := string(e.Kv.Key); e.Kv.ModRevision > r[key] {
+				delete(r, key)
+			}
+		}
+		if len(r) == 0 || errors.Is(res.Err(), errs.Compacted) {
 			return nil
 		}
 		if err := res.Err(); err != nil {

@@ -1,0 +1,61 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/client"
+)
+
+// deleteWatches counts the watches with a filter that a stream creates.
+type deleteWatches struct {
+	grpc.ClientStream
+	n *atomic.Int64
+}
+
+func (s deleteWatches) SendMsg(m any) error {
+	if r, ok := m.(*etcdserverpb.WatchRequest); ok && len(r.GetCreateRequest().GetFilters()) > 0 {
+		s.n.Add(1)
+	}
+	return s.ClientStream.SendMsg(m)
+}
+
+// With a watch for each key, the time would grow with the square of their number.
+func TestLeasing_RangeDeleteWaitsWithOneWatch(t *testing.T) {
+	const keys = 20
+	c, ctx := open(t)
+	plain, requests := counted(t, c)
+	reader, release := plain.Leasing("leases/")
+	defer release()
+	for i := range keys {
+		_, err := c.Put(ctx, fmt.Sprint("k", i), "v")
+		require.NoError(t, err)
+		awaitCached(t, ctx, reader, requests, fmt.Sprint("k", i))
+	}
+	var watches atomic.Int64
+	count := func(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		s, err := next(ctx, d, conn, method, options...)
+		return deleteWatches{s, &watches}, err
+	}
+	other, err := client.New(ctx, client.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(count)}})
+	require.NoError(t, err)
+	defer other.Close()
+	writer, end := other.Leasing("leases/")
+	defer end()
+
+	deleted, err := writer.Delete(ctx, "k", client.WithPrefix())
+	require.NoError(t, err)
+	require.EqualValues(t, keys, deleted.Deleted)
+	require.EqualValues(t, 1, watches.Load())
+	for i := range keys {
+		res, err := reader.Get(ctx, fmt.Sprint("k", i))
+		require.NoError(t, err)
+		require.Empty(t, res.Kvs)
+	}
+}
