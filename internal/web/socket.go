@@ -67,11 +67,11 @@ func (g *gateway) serveSocket(w http.ResponseWriter, r *http.Request) {
 	if token != "" {
 		post.Header.Set("Authorization", "Bearer "+token)
 	}
-	lines := &socketWriter{ctx: ctx, conn: conn, under: under.conn, header: http.Header{}, body: body}
+	lines := &socketWriter{ctx: ctx, conn: conn, header: http.Header{}, body: body}
 	g.ServeHTTP(lines, post)
 	lines.flush()
 	_ = body.Close() // so that routineFrames does not block on the body
-	goodbye(conn, under.conn.Conn, cancel)
+	goodbye(conn, under.conn, cancel)
 	<-read
 }
 
@@ -82,18 +82,14 @@ const farewell = 250 * time.Millisecond
 // hijacked records the connection that the handshake takes over.
 type hijacked struct {
 	http.ResponseWriter
-	conn *heldConn
+	conn net.Conn
 }
 
 // Hijack implements http.Hijacker.
 func (h *hijacked) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	c, rw, err := http.NewResponseController(h.ResponseWriter).Hijack()
-	if err != nil {
-		return nil, nil, err
-	}
-	h.conn = &heldConn{Conn: c}
-	rw.Writer.Reset(h.conn)
-	return h.conn, rw, nil
+	h.conn = c
+	return c, rw, err
 }
 
 // goodbye closes a socket. If the client does not answer in time, it cancels the reading
@@ -136,14 +132,14 @@ func routineFrames(ctx context.Context, conn *websocket.Conn, to *io.PipeWriter)
 	}
 }
 
-// maxFrame is the most bytes of a reply in one frame. A pong can be sent only between frames.
+// maxFrame is the most bytes of a reply in one frame. A pong can be sent only between frames, and the library
+// closes a socket if a pong waits for five seconds.
 const maxFrame = 256 << 10
 
 // socketWriter is an http.ResponseWriter that sends each line as a message.
 type socketWriter struct {
 	ctx    context.Context
 	conn   *websocket.Conn
-	under  *heldConn
 	header http.Header
 	body   io.Closer
 
@@ -177,9 +173,9 @@ func (w *socketWriter) Write(b []byte) (n int, err error) {
 		n += len(text)
 		if lineEnd {
 			n++
-			err = w.under.send(w.endMessage)
+			err = w.endMessage()
 		} else if len(w.frame) == maxFrame {
-			err = w.under.send(w.sendFragment)
+			err = w.sendFragment()
 		}
 	}
 	return n, err
@@ -188,7 +184,7 @@ func (w *socketWriter) Write(b []byte) (n int, err error) {
 // flush sends a last line without a line end.
 func (w *socketWriter) flush() {
 	if len(w.frame) > 0 || w.message != nil {
-		_ = w.under.send(w.endMessage) // the socket is closed next
+		_ = w.endMessage() // the socket is closed next
 	}
 }
 

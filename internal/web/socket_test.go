@@ -144,11 +144,10 @@ func TestWebSocket_RunsNoCallWithoutARequest(t *testing.T) {
 
 // socketPair returns both ends of a WebSocket.
 func socketPair(t *testing.T) (*socketWriter, *websocket.Conn) {
-	accepted := make(chan *socketWriter, 1)
+	accepted := make(chan *websocket.Conn, 1)
 	address := serveBehind(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		under := &hijacked{ResponseWriter: w}
-		if c, err := websocket.Accept(under, r, nil); err == nil {
-			accepted <- &socketWriter{ctx: t.Context(), conn: c, under: under.conn}
+		if c, err := websocket.Accept(w, r, nil); err == nil {
+			accepted <- c
 			<-c.CloseRead(t.Context()).Done()
 		}
 	}), nil)
@@ -156,7 +155,7 @@ func socketPair(t *testing.T) (*socketWriter, *websocket.Conn) {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.CloseNow() })
 	client.SetReadLimit(-1)
-	return <-accepted, client
+	return &socketWriter{ctx: t.Context(), conn: <-accepted}, client
 }
 
 func TestSocketWriter_SendsEachLineAsOneMessage(t *testing.T) {
