@@ -24,8 +24,8 @@ func Patient(nc net.Conn, stall time.Duration) io.Writer {
 	return retrier{nc, nc, stall}
 }
 
-// retryEvery is the longest time between two attempts of a blocked write.
-const retryEvery = time.Second
+// attempts is how often a blocked write is tried within its time limit. It fails up to two attempts after that limit.
+const attempts = 20
 
 // retrier repeats blocked writes. Linux wakes a writer only when a third of the socket's buffer is free, which takes
 // minutes with a slow reader. A new attempt succeeds as soon as there is any room.
@@ -40,7 +40,7 @@ func (r retrier) Write(b []byte) (written int, err error) {
 	defer r.conn.SetWriteDeadline(time.Time{}) // an expired deadline would fail other writes, such as those of TLS itself
 	progress := time.Now()
 	for began := progress; ; began = time.Now() {
-		if err := r.conn.SetWriteDeadline(began.Add(min(retryEvery, r.stall/4))); err != nil {
+		if err := r.conn.SetWriteDeadline(began.Add(r.stall / attempts)); err != nil {
 			return written, err
 		}
 		n, err := r.to.Write(b[written:])

@@ -12,7 +12,7 @@ import (
 
 func TestPatient_FailsOnlyAfterTheReaderStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const stall, reads = 20 * time.Second, 10
+		const stall, reads = 5 * time.Second, 10
 		a, b := net.Pipe()
 		go func() {
 			for range reads {
@@ -24,6 +24,6 @@ func TestPatient_FailsOnlyAfterTheReaderStops(t *testing.T) {
 		n, err := Patient(a, stall).Write(make([]byte, 100))
 		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 		require.Equal(t, reads, n)
-		require.WithinDuration(t, began.Add((reads+1)*stall), time.Now(), 2*retryEvery, "on the simulated clock")
+		require.WithinDuration(t, began.Add((reads+1)*stall), time.Now(), stall/10, "on the simulated clock")
 	})
 }
