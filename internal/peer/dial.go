@@ -33,7 +33,7 @@ func (d dialer) client(read, write time.Duration) *http.Client {
 		if err != nil {
 			return nil, err
 		}
-		return &impatient{Conn: c, read: read, write: write}, nil
+		return &impatient{Conn: c, read: read, out: socket.Patient(c, write)}, nil
 	}
 	tr := &http.Transport{
 		DialContext: plain,
@@ -82,7 +82,8 @@ func (d dialer) shake(ctx context.Context, c net.Conn, address string) (net.Conn
 // impatient is a connection with a time limit for each read and write.
 type impatient struct {
 	net.Conn
-	read, write time.Duration
+	read time.Duration
+	out  io.Writer // writes to Conn with the time limit
 }
 
 func (c *impatient) Read(b []byte) (int, error) {
@@ -95,7 +96,7 @@ func (c *impatient) Read(b []byte) (int, error) {
 }
 
 // Write fails if the socket accepts no byte within the time limit.
-func (c *impatient) Write(b []byte) (int, error) { return socket.Patient(c.Conn, c.write).Write(b) }
+func (c *impatient) Write(b []byte) (int, error) { return c.out.Write(b) }
 
 // discard reads the end of a short body, so that its connection can be used again, and closes
 // the body.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/internal/socket"
 )
 
 func TestImpatient_WaitsForASlowReader(t *testing.T) {
@@ -18,7 +20,7 @@ func TestImpatient_WaitsForASlowReader(t *testing.T) {
 				b.Read(make([]byte, 1))
 			}
 		}()
-		_, err := (&impatient{Conn: a, write: usual.idle}).Write(make([]byte, 10))
+		_, err := (&impatient{Conn: a, out: socket.Patient(a, usual.idle)}).Write(make([]byte, 10))
 		require.NoError(t, err)
 	})
 }
