@@ -12,8 +12,11 @@ import (
 
 func TestWeb_UploadsShareHalfOfTheConnectionWindow(t *testing.T) {
 	p := rawDial(t, localDoor(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/stream" {
+		switch r.URL.Path {
+		case "/stream":
 			http.NewResponseController(w).Flush()
+		case "/duplex":
+			http.NewResponseController(w).EnableFullDuplex()
 		}
 		io.Copy(io.Discard, r.Body)
 	}))
@@ -37,4 +40,5 @@ func TestWeb_UploadsShareHalfOfTheConnectionWindow(t *testing.T) {
 	require.Zero(t, lent(7, "/", length))
 	p.fr.WriteRSTStream(3, http2.ErrCodeCancel)
 	require.Equal(t, limits.ConnWindow/4, lent(9, "/"), "an ended request returns its share")
+	require.Zero(t, lent(11, "/duplex"))
 }

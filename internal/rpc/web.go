@@ -439,6 +439,12 @@ func (w *webWriter) Flush() {
 	w.push(false)
 }
 
+// EnableFullDuplex is called by http.ResponseController. It marks the response as a stream before the body is read.
+func (w *webWriter) EnableFullDuplex() error {
+	w.call.streams()
+	return nil
+}
+
 // push sends the header block, if it was not sent, and the buffer.
 func (w *webWriter) push(last bool) error {
 	call := w.call
