@@ -19,7 +19,7 @@ func (d *Data) Send() (store.Applied, io.ReadCloser, error) {
 	if err = c.closeStore(); err == nil {
 		var r *archive
 		if r, err = newArchive(d.directory.fs, c.dir); err == nil {
-			return c.Applied, &temporaryArchive{r, d, c.dir}, nil
+			return c.Applied, &temporaryArchive{r, c.dir}, nil
 		}
 	}
 	return store.Applied{}, nil, errors.Join(err, c.remove())

@@ -91,7 +91,7 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.
 		return nil, err
 	}
 	dir := d.copyDir()
-	a := &temporaryArchive{data: d, dir: dir}
+	a := &temporaryArchive{dir: dir}
 	bytes, err := from.DiskBytes()
 	if err == nil && d.options.Room != nil {
 		err = d.options.Room(int64(bytes))
@@ -111,13 +111,12 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.
 // temporaryArchive reads a directory that is deleted when it is closed.
 type temporaryArchive struct {
 	*archive
-	data *Data
-	dir  string
+	dir string
 }
 
 // Close closes the archive and deletes its directory.
 func (a *temporaryArchive) Close() error {
-	return errors.Join(a.archive.Close(), a.data.remove(a.dir))
+	return errors.Join(a.archive.Close(), wrap(a.fs.RemoveAll(a.dir)))
 }
 
 // OpenCopy opens the copy that ends at entry index, read-only. The caller closes it.
@@ -187,7 +186,7 @@ func (d *Data) ReceiveDatabase(index, term uint64, r io.Reader, fill func(path s
 		if err == nil {
 			err = d.fill(dir, func(to *store.Store) error { return fill(path, to) })
 		}
-		return errors.Join(err, d.remove(path))
+		return errors.Join(err, wrap(d.directory.fs.RemoveAll(path)))
 	})
 }
 
@@ -277,7 +276,7 @@ func (d *Data) receiveBy(index, term uint64, make func(dir string) error) error 
 		return fmt.Errorf("datadir: %d snapshots that were received wait to be installed", waiting)
 	}
 	if err := d.receive(in, make); err != nil {
-		return errors.Join(err, d.remove(d.directory.file(in.name)))
+		return errors.Join(err, wrap(d.directory.fs.RemoveAll(d.directory.file(in.name))))
 	}
 	s.mu.Lock()
 	s.mu.received = append(s.mu.received, in)
@@ -410,7 +409,8 @@ func (d *Data) Retire(old *store.Store, failed func(error)) {
 }
 
 // remove deletes a copy or a store that is not in force. Until StopCopies, it frees the space in steps. A copy takes much
-// space, too, if a compaction has removed its files from the store.
+// space, too, if a compaction has removed its files from the store. Each step takes a sync, so remove is not for the end of a
+// transfer that another member waits for.
 func (d *Data) remove(path string) error {
 	return wrap(unlink.All(d.copies, d.directory.fs, path, d.options.Pace()))
 }
