@@ -2,6 +2,7 @@ package unlink
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -82,4 +83,16 @@ func TestAll_FollowsNoLinkToADirectory(t *testing.T) {
 
 func TestAll_AcceptsAMissingPath(t *testing.T) {
 	require.NoError(t, All(t.Context(), vfs.Default, filepath.Join(t.TempDir(), "missing"), func() {}))
+}
+
+func TestFile_StaysDeletedAfterACrash(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	f, err := fs.Create("/file", vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	dir, err := fs.OpenDir("/")
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(f.Close(), dir.Sync(), dir.Close()))
+	require.NoError(t, File(t.Context(), fs, "/file", nil))
+	_, err = fs.CrashClone(vfs.CrashCloneCfg{}).Stat("/file")
+	require.ErrorIs(t, err, os.ErrNotExist)
 }
