@@ -139,8 +139,8 @@ const bodyLinger = 250 * time.Millisecond
 // has ended, no read deadline is set: net/http is already reading the next request, and a deadline
 // would make that read fail.
 func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, source *source, body *requests, replies *replies) {
-	// By default HTTP/1.1 stops reading when a reply begins. HTTP/2 never does, and returns an
-	// error here, which can be ignored.
+	// By default HTTP/1.1 stops reading when a reply begins. HTTP/2 never does; there, the call
+	// marks the response as a stream.
 	http.NewResponseController(w).EnableFullDuplex()
 	fed := make(chan struct{})
 	var bad atomic.Pointer[status.Status] // the error of an invalid request
