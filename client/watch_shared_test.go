@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 )
 
@@ -101,4 +103,46 @@ func TestWatch_SharedStreamIsCut(t *testing.T) {
 	}
 	close(written)
 	readers.Wait()
+}
+
+// countingStream counts the events that arrive on a watch stream.
+type countingStream struct {
+	grpc.ClientStream
+	events *atomic.Int64
+}
+
+func (s countingStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	s.events.Add(int64(len(m.(*etcdserverpb.WatchResponse).Events)))
+	return err
+}
+
+// The client cancels the watch of a slow reader, and discards the events in transit. That happens only once in this history.
+func TestWatch_SlowReaderDownloadsEventsAtMostTwice(t *testing.T) {
+	plain, ctx := open(t)
+	const events = 400
+	value := strings.Repeat("v", 50_000)
+	for range events {
+		_, err := plain.Put(ctx, "k", value)
+		require.NoError(t, err)
+	}
+	var downloaded atomic.Int64
+	c, err := client.New(ctx, client.Config{Endpoints: plain.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(
+		func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+			stream, err := next(ctx, desc, conn, method, options...)
+			return countingStream{stream, &downloaded}, err
+		})}})
+	require.NoError(t, err)
+	defer c.Close()
+	w := c.Watch(ctx, "k", client.WithRev(1))
+	for version := int64(0); version < events; time.Sleep(time.Millisecond) {
+		res := next(t, w)
+		require.NoError(t, res.Err())
+		for _, e := range res.Events {
+			version++
+			require.Equal(t, version, e.Kv.Version)
+		}
+	}
+	t.Logf("%d events were downloaded for %d", downloaded.Load(), events)
+	require.LessOrEqual(t, downloaded.Load(), int64(2*events))
 }

@@ -6,9 +6,15 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// maxUnread limits the bytes of unread responses of a watch. The response that exceeds the limit is still queued,
-// and the watch is then canceled at the member until the queue has drained.
-const maxUnread = 256 << 10
+// Limits of the bytes of unread responses. The response that exceeds them is still queued, and its watch is then canceled
+// at the member until the queue has drained.
+const (
+	// maxUnread applies to each watch.
+	maxUnread = 256 << 10
+	// maxBorrowed is what the resumed watches of a client may queue together beyond maxUnread. Each cancellation discards the
+	// responses in transit, and grpc-go allows 16 MiB of them. With maxUnread alone, a slow reader would download each event many times.
+	maxBorrowed = 32 << 20
+)
 
 // watcher is one watch. Its fields below out are guarded by watches.mu.
 type watcher struct {
@@ -33,6 +39,7 @@ type watcher struct {
 	unread   int             // bytes in queue
 	draining bool            // routineDrain runs, and is the only one to send to out and to close it
 	lagging  bool            // the queue overflowed; the watch is canceled at the member until it drains
+	resumed  bool            // the reader has drained a queue that overflowed, so the watch may use maxBorrowed
 }
 
 func (c *Client) watch(ctx context.Context, r *etcdserverpb.WatchCreateRequest, notify bool) WatchChan {
@@ -120,11 +127,25 @@ func (w *watcher) deliverLocked(res WatchResponse) {
 		}
 		w.draining = true
 	}
-	w.queue = append(w.queue, res)
-	if w.unread += size(&res); w.unread > maxUnread && w.open {
+	w.enqueueLocked(res)
+	mayBorrow := w.resumed && w.c.watches.mu.borrowed <= maxBorrowed
+	if w.unread > maxUnread && !mayBorrow && w.open {
 		w.lagging = true
 		w.stream.closeLocked(w)
 	}
+}
+
+func (w *watcher) enqueueLocked(res WatchResponse) {
+	w.queue = append(w.queue, res)
+	w.setUnreadLocked(w.unread + size(&res))
+}
+
+// setUnreadLocked sets w.unread, and updates the client's count of borrowed bytes.
+func (w *watcher) setUnreadLocked(bytes int) {
+	if w.resumed {
+		w.c.watches.mu.borrowed += max(bytes, maxUnread) - max(w.unread, maxUnread)
+	}
+	w.unread = bytes
 }
 
 // size returns about how many bytes a response takes.
@@ -158,18 +179,20 @@ func (w *watcher) dequeue() (res WatchResponse, ok bool) {
 	defer w.c.watches.mu.Unlock()
 	over := w.ctx.Err() != nil || w.c.isClosed()
 	if len(w.queue) > 0 && !over {
-		res, w.queue = w.queue[0], w.queue[1:]
-		w.unread -= size(&res)
+		res, w.queue[0] = w.queue[0], WatchResponse{} // the array must not keep the events alive
+		w.queue = w.queue[1:]
+		w.setUnreadLocked(w.unread - size(&res))
 		return res, true
 	}
-	w.queue, w.unread, w.draining = nil, 0, false
+	w.queue, w.draining = nil, false
+	w.setUnreadLocked(0)
 	switch {
 	case w.ended && w.ctx.Err() == nil && over:
 		w.closeWithLocked(WatchResponse{Canceled: true, err: ErrClosed})
 	case w.ended:
 		close(w.out)
 	case w.lagging && !over:
-		w.lagging = false
+		w.lagging, w.resumed = false, true
 		w.stream.openLocked(w)
 	}
 	return res, false // if over is set, cancel or the stream ends the watch
@@ -184,7 +207,7 @@ func (w *watcher) endLocked(last WatchResponse) {
 	w.stream.removeLocked(w)
 	w.forget()
 	if w.draining {
-		w.queue = append(w.queue, last)
+		w.enqueueLocked(last)
 		return
 	}
 	select {
@@ -193,7 +216,7 @@ func (w *watcher) endLocked(last WatchResponse) {
 		return
 	default:
 	}
-	w.queue = append(w.queue, last)
+	w.enqueueLocked(last)
 	if w.draining = !w.c.isClosed() && w.c.tasks.Go(w.routineDrain); !w.draining {
 		w.closeWithLocked(last)
 	}

@@ -29,7 +29,8 @@ const maxWatchers = 1000
 type watches struct {
 	mu struct {
 		sync.Mutex
-		streams map[string][]*watchStream // by the metadata of their contexts
+		streams  map[string][]*watchStream // by the metadata of their contexts
+		borrowed int                       // bytes in queues that count against maxBorrowed
 	}
 }
 
