@@ -15,6 +15,14 @@ import (
 // retryPause is the time between two attempts while members are unavailable.
 const retryPause = 50 * time.Millisecond
 
+// sleep returns after d, or when ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
 // follow calls the function try until that returns done. Between calls it waits for a change under
 // prefix after the revision that try returned. It also retries after an Unavailable error, so the
 // writes of try must be idempotent. It returns ErrSessionExpired if the session ends.
@@ -30,10 +38,7 @@ func (s *Session) follow(ctx context.Context, prefix string, try func(context.Co
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case status.Code(err) == codes.Unavailable:
-			select {
-			case <-time.After(retryPause):
-			case <-ctx.Done():
-			}
+			sleep(ctx, retryPause)
 			continue
 		case err != nil:
 			return err

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
 	"strconv"
 	"strings"
 	"time"
@@ -24,7 +25,8 @@ import (
 // work must not be lost, keep a copy under another key until the work is done.
 //
 // Each Dequeue makes the member sort all items of the first priority. Use the queue for thousands of
-// items, not for millions.
+// items, not for millions. Consumers are served in no particular order. A consumer that repeatedly loses
+// items to others pauses for up to half a second.
 type PriorityQueue struct {
 	s      *Session
 	name   string
@@ -47,7 +49,10 @@ func (q *PriorityQueue) Enqueue(ctx context.Context, value string, priority uint
 func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 	var failed error // of take; follow must neither retry it nor replace it with the error of ctx
 	err = q.s.follow(ctx, q.prefix, func(ctx context.Context) (bool, int64, error) {
-		for {
+		for began, lost := time.Now(), 0; ; lost++ {
+			if lost > 1 { // after a single loss, the queue is often empty
+				backOff(ctx, time.Since(began))
+			}
 			item, revision, err := q.first(ctx)
 			if err != nil || item == nil {
 				return false, revision, err
@@ -63,6 +68,15 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 		}
 	})
 	return value, cmp.Or(failed, err)
+}
+
+// longestBackoff limits a pause of a consumer that loses items to others.
+const longestBackoff = 500 * time.Millisecond
+
+// backOff pauses for a random time that grows with the time that the consumer has competed, or until ctx ends. All consumers
+// compete for the first item. Without pauses, each item would cost a sort and a transaction for every consumer.
+func backOff(ctx context.Context, competed time.Duration) {
+	sleep(ctx, mathrand.N(1+min(2*competed, longestBackoff)))
 }
 
 // first returns the first item. If the queue is empty, it returns nil and the revision of the read.
@@ -146,10 +160,7 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 		if status.Code(err) != codes.Unavailable || ctx.Err() != nil {
 			return false, fmt.Errorf("concurrency: the item %q may have been removed: %w", key, err)
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-		}
+		sleep(ctx, retryPause)
 	}
 }
 

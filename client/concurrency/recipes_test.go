@@ -208,6 +208,29 @@ func TestQueue_EachItemIsDeliveredOnce(t *testing.T) {
 	}
 }
 
+// For half a second, a rival takes each item just before the consumer does. A slow machine only lowers the count.
+func TestQueue_ConsumerBacksOffWhileItLoses(t *testing.T) {
+	t.Parallel()
+	address, h := open(t), &hook{}
+	q := concurrency.NewQueue(session(t, h.connect(t, address)), "jobs")
+	rival := concurrency.NewQueue(session(t, connect(t, address)), "jobs")
+	require.NoError(t, rival.Enqueue(within(t), "0"))
+	lost, began := 0, time.Now()
+	h.set(func(ctx context.Context, method string, _ any, send func() error) error {
+		if strings.HasSuffix(method, "Txn") && time.Since(began) < 500*time.Millisecond {
+			lost++
+			_, err := rival.Dequeue(ctx)
+			require.NoError(t, err)
+			require.NoError(t, rival.Enqueue(ctx, fmt.Sprint(lost)))
+		}
+		return send()
+	})
+	item, err := q.Dequeue(within(t))
+	require.NoError(t, err)
+	require.Equal(t, fmt.Sprint(lost), item)
+	require.Less(t, lost, 40)
+}
+
 // dequeueWithoutAnswer dequeues from a queue with two items. The member removes the first item, then
 // meanwhile runs, and then the answer is lost. It returns the error of Dequeue, which must report the item.
 func dequeueWithoutAnswer(t *testing.T, address string, meanwhile func(context.Context, client.LeaseID)) error {
