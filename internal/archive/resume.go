@@ -114,14 +114,7 @@ func (w *Writer) rewrite(a *inspected) error {
 	if a.damaged {
 		return nil
 	}
-	var b []byte
-	for _, r := range a.tail {
-		var err error
-		if b, err = r.append(b); err != nil {
-			return err
-		}
-	}
-	err := w.beginSegment(a.tail[0].entry.GetIndex(), a.header, b)
+	err := w.beginSegment(a.header, a.tail)
 	if a.Settings != w.o.Settings || a.tail[len(a.tail)-1].entry.GetIndex() < w.lateTo {
 		w.endSegment() // the next entries need another header
 	}

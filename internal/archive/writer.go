@@ -88,7 +88,7 @@ type Writer struct {
 	newest   *raftpb.Entry // the last entry in the archive; nil if it is unknown
 	pruned   time.Time     // when makeRoom last pruned
 	segment  vfs.File
-	buffer   []byte // reused by batch
+	buffer   []byte // reused by encode
 	written  int    // bytes of the segment
 	afterGap bool   // entries are missing before next
 	since    int    // bytes of entries since the newest base was begun
@@ -246,129 +246,6 @@ func (w *Writer) makeRoom() {
 // prune deletes the files that the retention does not need at the time now.
 func (w *Writer) prune(now time.Time) error {
 	return prune(w.o.FS, w.o.Dir, now, w.o.Retention, time.Duration(w.sinceBase.Load()))
-}
-
-// append writes records, durably. Their indexes may have gaps where the member installed a snapshot of the
-// leader.
-func (w *Writer) append(records []record) error {
-	for len(records) > 0 {
-		n := 1
-		for n < len(records) && records[n].entry.GetIndex() == records[n-1].entry.GetIndex()+1 {
-			n++
-		}
-		if err := w.appendRun(records[:n]); err != nil {
-			return err
-		}
-		records = records[n:]
-	}
-	return nil
-}
-
-// appendRun appends records between which no entry is missing.
-func (w *Writer) appendRun(records []record) error {
-	first := oldest(records)
-	if last := first + uint64(len(records)); last <= w.next {
-		return nil
-	}
-	if w.next == 1 {
-		w.next = first // the member received its initial state from another member
-	}
-	if first > w.next {
-		w.o.Logger.Warn("the archive has a gap; states within it cannot be restored", zap.String("dir", w.o.Dir), zap.Uint64("from-index", w.next), zap.Uint64("to-index", first-1))
-		w.next, w.afterGap = first, true
-		w.cover(first - 1)
-		w.endSegment()
-	}
-	for records = records[w.next-first:]; len(records) > 0; {
-		b, n, err := w.batch(records)
-		if err != nil {
-			return err
-		}
-		if err := w.write(b); err != nil {
-			w.endSegment() // the segment may be torn; the next one begins with these entries
-			return err
-		}
-		w.newest = records[n-1].entry
-		w.next += uint64(n)
-		w.last.Store(w.next - 1)
-		w.since += len(b)
-		if records = records[n:]; w.written > w.o.SegmentBytes {
-			w.endSegment()
-		}
-	}
-	return nil
-}
-
-// write appends records to the file of entries, or begins one with them.
-func (w *Writer) write(records []byte) error {
-	if w.segment == nil {
-		h := header{Settings: w.o.Settings, AfterGap: w.afterGap}
-		if w.next <= w.lateTo {
-			h.LateTo = w.lateTo
-		}
-		return w.beginSegment(w.next, h, records)
-	}
-	w.written += len(records)
-	if _, err := w.segment.Write(records); err != nil {
-		return err
-	}
-	return w.segment.Sync()
-}
-
-// batchBytes limits the records that are written and synced at once. A single record may exceed it.
-const batchBytes = 1 << 20
-
-// batch encodes records up to batchBytes, and returns the encoding and the number of records in it. The encoding is valid until
-// the next call.
-func (w *Writer) batch(records []record) (b []byte, n int, err error) {
-	b = w.buffer[:0]
-	for ; n < len(records) && (n == 0 || len(b)+records[n].size() <= batchBytes); n++ {
-		if b, err = records[n].append(b); err != nil {
-			return nil, 0, err
-		}
-	}
-	if cap(b) <= 2*batchBytes { // the buffer of a larger record is not kept
-		w.buffer = b
-	}
-	return b, n, nil
-}
-
-// beginSegment creates a file of entries with its first records. The file gets its final name only when they
-// are durable, because it may replace a file with the same entries.
-func (w *Writer) beginSegment(first uint64, h header, records []byte) error {
-	line, err := h.line()
-	if err != nil {
-		return err
-	}
-	path := w.o.FS.PathJoin(w.o.Dir, segmentName(first))
-	f, err := w.o.FS.Create(path+partSuffix, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	if _, err = f.Write(append(line, records...)); err == nil {
-		err = f.Sync()
-	}
-	if err == nil {
-		err = w.owner.confirm()
-	}
-	if err != nil {
-		return errors.Join(err, f.Close(), w.o.FS.Remove(path+partSuffix))
-	}
-	if err = w.o.FS.Rename(path+partSuffix, path); err == nil {
-		err = syncDir(w.o.FS, w.o.Dir)
-	}
-	if err != nil {
-		return errors.Join(err, f.Close())
-	}
-	w.segment, w.written, w.afterGap = f, len(line)+len(records), false
-	return nil
-}
-
-func (w *Writer) endSegment() {
-	if w.segment != nil {
-		_ = w.segment.Close() // all records were synced
-		w.segment = nil
-	}
 }
 
 // Close closes the file of entries and releases the folder. It is called after the last Write.

@@ -2,7 +2,10 @@ package archive
 
 import (
 	"fmt"
+	"io"
 	"runtime"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -11,6 +14,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
+
+	"etcd.alt/test/sim/disk"
 )
 
 // burstBytes is the data of the entries that a call of a burst writer archives.
@@ -45,16 +50,58 @@ func TestWrite_ReusesItsBuffer(t *testing.T) {
 }
 
 // After a restart, only the last batchBytes are written again.
-func TestBatch_EndsAtItsLimit(t *testing.T) {
+func TestFitting_EndsAtItsLimit(t *testing.T) {
 	var w Writer
 	full := false
 	for size := batchBytes - 100; size < batchBytes; size++ {
-		b, n, err := w.batch([]record{{entry: &raftpb.Entry{}}, {entry: &raftpb.Entry{Data: make([]byte, size)}}})
+		records := []record{{entry: &raftpb.Entry{}}, {entry: &raftpb.Entry{Data: make([]byte, size)}}}
+		n := fitting(records, batchBytes)
+		bytes, err := w.encode(io.Discard, nil, records[:n])
 		require.NoError(t, err)
-		require.LessOrEqual(t, len(b), batchBytes)
+		require.LessOrEqual(t, bytes, batchBytes)
 		require.Equal(t, full, n == 1)
-		full = full || len(b) == batchBytes
+		full = full || bytes == batchBytes
 	}
+}
+
+// backlog returns a writer with an open file, and with more than backlogBytes of waiting entries.
+func backlog(t *testing.T) (*history, *disk.FS, *Writer) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, 1)
+	t.Cleanup(w.Close)
+	require.NoError(t, w.Write())
+	h.base(fs)
+	for range 10 {
+		w.Take(h.put(make([]byte, backlogBytes/9)))
+	}
+	return h, fs, w
+}
+
+func TestWrite_SyncsABacklogOnce(t *testing.T) {
+	h, fs, w := backlog(t)
+	var syncs []string
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpSync && strings.Contains(path, "entries-") {
+			syncs = append(syncs, fs.PathBase(path))
+		}
+		return nil
+	})
+	require.NoError(t, w.Write())
+	require.Equal(t, []string{segmentName(2) + partSuffix}, syncs, "a restart ignores this file until it is durable")
+	require.Greater(t, w.since, backlogBytes, "the backlog counts towards the next base")
+	h.requireRevision(fs.CrashImage(disk.LoseAll{}), h.machine.View().Keys.Revision)
+}
+
+func TestWrite_ArchivesThePartOfABacklogThatFits(t *testing.T) {
+	h, fs, w := backlog(t)
+	fs.SetCapacity(fs.Used() + backlogBytes/2)
+	for range 5 {
+		require.ErrorIs(t, w.Write(), syscall.ENOSPC)
+	}
+	require.Equal(t, uint64(1+4), w.Last())
+	fs.SetCapacity(1 << 30)
+	require.NoError(t, w.Write())
+	h.requireRevision(fs, h.machine.View().Keys.Revision)
 }
 
 func BenchmarkWrite(b *testing.B) {
