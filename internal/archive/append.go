@@ -30,6 +30,7 @@ func (w *Writer) append(records []record) error {
 		}
 		records = records[n:]
 	}
+	w.retrying = false
 	return nil
 }
 
@@ -52,6 +53,7 @@ func (w *Writer) appendRun(records []record) error {
 		n, err := w.write(records)
 		if err != nil {
 			w.endSegment() // the segment may be torn; the next one begins with these entries
+			w.retrying = true
 			return err
 		}
 		w.newest = records[n-1].entry
@@ -67,8 +69,7 @@ func (w *Writer) appendRun(records []record) error {
 // write makes the first n records durable with one sync. n is at least 1.
 func (w *Writer) write(records []record) (n int, err error) {
 	n = fitting(records, batchBytes)
-	// After a failure no file is open, so a full disk gets only small attempts.
-	if w.segment != nil && fitting(records, backlogBytes) < len(records) {
+	if !w.retrying && fitting(records, backlogBytes) < len(records) {
 		w.endSegment()
 		n = fitting(records, segmentBytes)
 	}
@@ -131,7 +132,7 @@ func (w *Writer) beginSegment(h header, records []record) error {
 	if err != nil {
 		return err
 	}
-	bytes, err := w.encode(f, line, records)
+	bytes, err := w.encode(withWriteback(f), line, records)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -157,4 +158,9 @@ func (w *Writer) endSegment() {
 		_ = w.segment.Close() // all records were synced
 		w.segment = nil
 	}
+}
+
+// withWriteback returns a file that starts writeback after each MiB. One sync of a large file would make other writes to the disk wait.
+func withWriteback(f vfs.File) vfs.File {
+	return vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 1 << 20})
 }

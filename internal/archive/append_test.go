@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -77,7 +78,7 @@ func backlog(t *testing.T) (*history, *disk.FS, *Writer) {
 	return h, fs, w
 }
 
-func TestWrite_SyncsABacklogOnce(t *testing.T) {
+func TestWrite_PutsABacklogIntoANewFile(t *testing.T) {
 	h, fs, w := backlog(t)
 	var syncs []string
 	fs.Inject(func(op disk.Op, path string) error {
@@ -87,7 +88,8 @@ func TestWrite_SyncsABacklogOnce(t *testing.T) {
 		return nil
 	})
 	require.NoError(t, w.Write())
-	require.Equal(t, []string{segmentName(2) + partSuffix}, syncs, "a restart ignores this file until it is durable")
+	require.Greater(t, len(syncs), 1, "on the simulated disk, each start of writeback is a sync")
+	require.Equal(t, []string{segmentName(2) + partSuffix}, slices.Compact(syncs), "a restart ignores this file until it is durable")
 	require.Greater(t, w.since, backlogBytes, "the backlog counts towards the next base")
 	h.requireRevision(fs.CrashImage(disk.LoseAll{}), h.machine.View().Keys.Revision)
 }
@@ -95,13 +97,36 @@ func TestWrite_SyncsABacklogOnce(t *testing.T) {
 func TestWrite_ArchivesThePartOfABacklogThatFits(t *testing.T) {
 	h, fs, w := backlog(t)
 	fs.SetCapacity(fs.Used() + backlogBytes/2)
-	for range 5 {
+	for range 2 {
 		require.ErrorIs(t, w.Write(), syscall.ENOSPC)
 	}
 	require.Equal(t, uint64(1+4), w.Last())
 	fs.SetCapacity(1 << 30)
 	require.NoError(t, w.Write())
+	require.False(t, w.retrying, "the next backlog takes one sync again")
 	h.requireRevision(fs, h.machine.View().Keys.Revision)
+}
+
+// The power is cut at each call of the disk while a backlog is written. The member's log keeps no more than it must.
+func TestWrite_PowerCutAtEachStepOfABacklog(t *testing.T) {
+	h, before, _ := backlog(t)
+	last := uint64(len(h.log))
+	for at, whole := 1, false; !whole; at++ {
+		fs, calls := before.CrashImage(disk.KeepAll{}), 0
+		w := NewWriter(h.options(fs), h.log[:1], 1)
+		require.NoError(t, w.Write())
+		w.Take(h.log[1:])
+		fs.Inject(func(disk.Op, string) error {
+			if calls++; calls >= at {
+				return syscall.EIO
+			}
+			return nil
+		})
+		whole = w.Write() == nil
+		crashed := fs.CrashImage(disk.Random(uint64(at)))
+		require.NoError(t, NewWriter(h.options(crashed), h.log[min(w.Retained(), last):], last).Write())
+		h.requireRevision(crashed, h.machine.View().Keys.Revision)
+	}
 }
 
 func BenchmarkWrite(b *testing.B) {

@@ -75,8 +75,7 @@ func (w *Writer) save(s Snapshot, path string, stop <-chan struct{}) error {
 	if err != nil {
 		return err
 	}
-	// One sync of a large file would make other writes to the disk wait.
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 1 << 20})
+	f = withWriteback(f)
 	_, err = s.WriteTo(&stoppable{f, stop})
 	if err == nil {
 		err = f.Sync()
