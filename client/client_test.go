@@ -15,7 +15,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -27,6 +26,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
 
@@ -89,7 +89,7 @@ func put(revision int64) func(*received) error {
 }
 
 func TestCall_GoesToALiveEndpoint(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a, b := startNear(t, put(1)), startNear(t, put(2))
 		c := connectTo(t, Config{Endpoints: []string{nowhere(), a.address, "http://" + b.address}})
 		for a.count(methodPut) == 0 || b.count(methodPut) == 0 {
@@ -338,7 +338,7 @@ func TestAClosedClient(t *testing.T) {
 }
 
 func TestReach(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nobody := nowhere()
 		c := connectTo(t, Config{Endpoints: []string{nobody, "unix:///nobody/there"}, DialTimeout: 2 * time.Second})
 		began := time.Now()

@@ -7,7 +7,6 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,6 +19,7 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/healthpb"
 	"etcd.alt/api/mvccpb"
+	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
 
@@ -41,7 +41,7 @@ func well(revision int64) func(*received) error {
 // If a member hangs, a read goes to another one after a moment, even if its deadline is near. Later calls
 // avoid the member that hangs.
 func TestHealth_AMemberThatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var hangs atomic.Bool
 		hangs.Store(true)
 		a := startNear(t, func(c *received) error {
@@ -75,7 +75,7 @@ func TestHealth_AMemberThatHangs(t *testing.T) {
 // A member that is cut off from the others still has a leader for an election timeout. A read that it got in
 // that time goes to another member, too.
 func TestHealth_AMemberThatIsCutOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			switch {
 			case c.method != methodHealth:
@@ -98,7 +98,7 @@ func TestHealth_AMemberThatIsCutOff(t *testing.T) {
 
 // A write goes to another member if one has no leader.
 func TestHealth_AMemberWithoutALeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			if md, _ := metadata.FromIncomingContext(c.ctx); len(md.Get(requireLeader)) == 0 {
 				return answer(codes.Internal, "this call would wait here")
@@ -126,7 +126,7 @@ func TestHealth_AWatchLeavesAMemberThatHangs(t *testing.T) {
 }
 
 func watchAMemberThatHangs(t *testing.T, calls bool) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			if c.method == methodWatch.path {
 				c.create()
@@ -197,7 +197,7 @@ func TestHealth_AMemberThatSendsDataIsNotSilent(t *testing.T) {
 	})
 	for name, m := range map[string]method{"watch": methodWatch, "range": methodRange} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				a, b := startNear(t, large), startNear(t, large)
 				c := connectTo(t, Config{Endpoints: []string{a.address, b.address}, DialOptions: []grpc.DialOption{slow}})
 				ctx := within(t, 5*time.Minute)
@@ -215,7 +215,7 @@ func TestHealth_AMemberThatSendsDataIsNotSilent(t *testing.T) {
 
 // All calls of a client that need the next token wait for its login.
 func TestHealth_ALoginLeavesAMemberThatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			<-c.ctx.Done()
 			return c.ctx.Err()
@@ -232,7 +232,7 @@ func TestHealth_ALoginLeavesAMemberThatHangs(t *testing.T) {
 
 // A watch does not stay at a member that is cut off from the others, also if the client makes no calls.
 func TestHealth_AWatchLeavesAMemberWithoutALeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			if c.method == methodWatch.path && c.nth == 1 {
 				c.create()
@@ -270,7 +270,7 @@ func TestHealth_AWatchLeavesAMemberWithoutALeader(t *testing.T) {
 
 // Without a leader in the whole cluster, a watch still delivers the history.
 func TestHealth_AWatchWithoutALeaderAnywhere(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		lost := func(c *received) error {
 			if md, _ := metadata.FromIncomingContext(c.ctx); len(md.Get(requireLeader)) > 0 {
 				return answer(errs.NoLeader.Code(), errs.NoLeader.Error())
@@ -330,7 +330,7 @@ func TestTLSFiles_FollowTheFiles(t *testing.T) {
 
 // Reads that a member answers from its own data need no leader, whatever they are asked with.
 func TestHealth_SerializableReadsNeedNoLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		lost := func(c *received) error {
 			if md, _ := metadata.FromIncomingContext(c.ctx); len(md.Get(requireLeader)) > 0 {
 				return answer(codes.Unavailable, errs.NoLeader.Error())
@@ -361,7 +361,7 @@ func TestHealth_SerializableReadsNeedNoLeader(t *testing.T) {
 
 // A member that is too busy for checks still sends the rest of an answer that it has begun.
 func TestHealth_ACheckEndsNoAnswerThatHasBegun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		busy := func(c *received) error {
 			if c.method == methodHealth {
 				<-c.ctx.Done()
@@ -387,7 +387,7 @@ func TestHealth_ACheckEndsNoAnswerThatHasBegun(t *testing.T) {
 
 // Large requests of the client delay all calls, checks included.
 func TestHealth_AReadWaitsIfAllMembersAreSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		slow := func(c *received) error {
 			select {
 			case <-time.After(2 * time.Second):
@@ -403,7 +403,7 @@ func TestHealth_AReadWaitsIfAllMembersAreSlow(t *testing.T) {
 }
 
 func TestHealth_AWaitingReadGoesToTheMemberThatRecovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		recovers := time.Now().Add(3 * time.Second)
 		var first atomic.Int64 // the member that got the read first, and recovers
 		hanging := func(id int64) string {
@@ -434,7 +434,7 @@ func TestHealth_AReadDoesNotWaitIfAMemberOnlyLacksALeader(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				a := startNear(t, func(c *received) error {
 					<-c.ctx.Done()
 					return c.ctx.Err()

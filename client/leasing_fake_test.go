@@ -3,7 +3,6 @@ package client
 import (
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,12 +10,13 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/bubble"
 )
 
 // The member that a client watches through is cut off from the others. So the client does not see the requests of
 // writers, and must give up its keys.
 func TestLeasing_AMemberThatIsCutOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		given := make(chan struct{}, 1)
 		f := startNear(t, func(c *received) error {
 			switch c.method {
@@ -57,7 +57,7 @@ func TestLeasing_RetriesARefusedDeletion(t *testing.T) {
 		"until release":     {1000, 5, 15},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				f := startNear(t, refusesDeletions(c.refusals))
 				_, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
 				time.Sleep(5 * time.Second)
@@ -71,7 +71,7 @@ func TestLeasing_RetriesARefusedDeletion(t *testing.T) {
 }
 
 func TestLeasing_FreesExpiredValuesAndUnusedKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := startNear(t, refusesDeletions(0))
 		c, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
 		defer release()

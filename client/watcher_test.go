@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/mvccpb"
+	"etcd.alt/test/bubble"
 )
 
 // overflow delivers responses of 100 KB to a watch until the client cancels it at the member. It returns their number.
@@ -22,7 +23,7 @@ func overflow(w *watcher) (n int) {
 }
 
 func TestWatcher_ResumedWatchesShareALimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := connectTo(t, Config{Endpoints: []string{nowhere()}})
 		start := func(ctx context.Context) *watcher {
 			w := &watcher{c: c, ctx: ctx, out: make(chan WatchResponse, 1), forget: func() bool { return true }}

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,6 +12,7 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/auth/token"
 	"etcd.alt/internal/store"
+	"etcd.alt/test/bubble"
 )
 
 func TestTokenCache_EndsWithTheToken(t *testing.T) {
@@ -89,7 +89,7 @@ func TestLastingCredential_OutlivesOnlyTheExpiry(t *testing.T) {
 }
 
 func TestLastingCredential_EndsWithItsSigningKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := newMember(t, true)
 		path := filepath.Join(t.TempDir(), "secret")
 		require.NoError(t, os.WriteFile(path, []byte(strings.Repeat("old", 11)), 0o600))
@@ -131,7 +131,7 @@ func TestClientCertificate_NamesTheUserOfACallWithoutAToken(t *testing.T) {
 }
 
 func TestClock_ReturnsTheArrivalOfEachCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := newMember(t, false)
 		m.g.c.Now = nil
 		for range 5 {

@@ -21,6 +21,7 @@ var tools = map[string][]string{
 	"scripts/notices":      {},
 	"scripts/site":         {},
 	"test/backup":          {"client", "test/member"},
+	"test/bubble":          {},
 	"test/crash":           {"test/member", "test/smalldisk"},
 	"test/ctl":             {},
 	"test/emptyroot":       {},
