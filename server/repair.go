@@ -185,9 +185,9 @@ func (p *peers) serveState(_ context.Context, from uint64) (*raftpb.SnapshotMeta
 	if !p.copying.CompareAndSwap(false, true) {
 		return nil, nil, errors.New("another copy is being sent")
 	}
-	a, content, err := p.m.state.Data.Send()
+	a, content, err := p.m.state.Send()
 	for errors.Is(err, store.ErrReplaced) { // a snapshot of the leader has replaced the store
-		a, content, err = p.m.state.Data.Send()
+		a, content, err = p.m.state.Send()
 	}
 	if err != nil {
 		p.copying.Store(false)

@@ -10,8 +10,8 @@ import (
 )
 
 // Send makes a verified copy of the store, and returns its last entry and a reader in the format of Archive.
-// Closing the reader deletes the copy.
-func (d *Data) Send() (store.Applied, io.ReadCloser, error) {
+// Closing the reader deletes the copy in the background, as by Retire.
+func (d *Data) Send(failed func(error)) (store.Applied, io.ReadCloser, error) {
 	c, err := d.Copy(d.copies)
 	if err != nil {
 		return store.Applied{}, nil, err
@@ -19,7 +19,7 @@ func (d *Data) Send() (store.Applied, io.ReadCloser, error) {
 	if err = c.closeStore(); err == nil {
 		var r *archive
 		if r, err = newArchive(d.directory.fs, c.dir); err == nil {
-			return c.Applied, &temporaryArchive{r, c.dir}, nil
+			return c.Applied, d.temporary(r, failed), nil
 		}
 	}
 	return store.Applied{}, nil, errors.Join(err, c.remove())

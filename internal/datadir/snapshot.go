@@ -84,14 +84,13 @@ func (d *Data) Archive(index uint64) (io.ReadCloser, error) {
 }
 
 // ArchiveFormat2 is Archive in the format that members of the first released version read. It writes a second copy,
-// which the callback adapt may change.
-func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.ReadCloser, error) {
+// which the callback adapt may change. When the archive is closed, that copy is deleted in the background, as by Retire.
+func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, failed func(error)) (io.ReadCloser, error) {
 	from, err := d.OpenCopy(index)
 	if err != nil {
 		return nil, err
 	}
 	dir := d.copyDir()
-	a := &temporaryArchive{dir: dir}
 	bytes, err := from.DiskBytes()
 	if err == nil && d.options.Room != nil {
 		err = d.options.Room(int64(bytes))
@@ -99,24 +98,30 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error) (io.
 	if err == nil {
 		err = from.CopyToFormat2(d.copies, dir, adapt)
 	}
+	var a *archive
 	if err = errors.Join(err, from.Close()); err == nil {
-		a.archive, err = newArchive(d.directory.fs, dir)
+		a, err = newArchive(d.directory.fs, dir)
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.remove(dir))
 	}
-	return a, nil
+	return d.temporary(a, failed), nil
 }
 
 // temporaryArchive reads a directory that is deleted when it is closed.
 type temporaryArchive struct {
 	*archive
-	dir string
+	discard func()
 }
 
-// Close closes the archive and deletes its directory.
+func (d *Data) temporary(a *archive, failed func(error)) *temporaryArchive {
+	return &temporaryArchive{a, sync.OnceFunc(func() { d.discard(a.dir, failed) })}
+}
+
+// Close closes the archive and starts the deletion of its directory.
 func (a *temporaryArchive) Close() error {
-	return errors.Join(a.archive.Close(), wrap(a.fs.RemoveAll(a.dir)))
+	defer a.discard()
+	return a.archive.Close()
 }
 
 // OpenCopy opens the copy that ends at entry index, read-only. The caller closes it.
@@ -151,8 +156,13 @@ func (d *Data) Discard(index uint64, failed func(error)) {
 	delete(s.mu.copies, index)
 	s.mu.Unlock()
 	if ok {
-		d.inBackground(func() error { return d.remove(dir) }, failed)
+		d.discard(dir, failed)
 	}
+}
+
+// discard deletes the copy in dir in the background.
+func (d *Data) discard(dir string, failed func(error)) {
+	d.inBackground(func() error { return d.remove(dir) }, failed)
 }
 
 // mostReceived limits the received stores that wait for Take or Drop: one that is about to be installed, and one that

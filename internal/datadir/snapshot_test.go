@@ -129,6 +129,26 @@ func TestDiscardAndDrop_DeleteInTheBackground(t *testing.T) {
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }
 
+// The sender is the leader, and the syncs of its log would wait for a deletion in one step.
+func TestArchiveFormat2_DeletesItsCopyInTheBackground(t *testing.T) {
+	d := openMember(t, disk.New(), 1)
+	archiveOf(t, d)
+	var waiting []func()
+	d.options.Background = func(do func()) { waiting = append(waiting, do) }
+	failed := func(err error) { t.Error(err) }
+	r, err := d.ArchiveFormat2(9, func(*store.Store) error { return nil }, failed)
+	require.NoError(t, err)
+	d.Discard(9, failed)
+	waiting[0]()
+
+	require.NoError(t, errors.Join(r.Close(), r.Close()))
+	require.True(t, d.shared(), "the copy is still there")
+	require.Len(t, waiting, 2)
+	waiting[1]()
+	require.False(t, d.shared())
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}
+
 func TestReceive_ClosesTheStoreAfterAFailedSync(t *testing.T) {
 	fs := disk.New()
 	d := openMember(t, fs, 1)

@@ -163,8 +163,11 @@ func (s *State) Open(m *raftpb.SnapshotMetadata) (io.ReadCloser, error) {
 
 // OpenFormat2 is like Open, for a member of the first released version.
 func (s *State) OpenFormat2(m *raftpb.SnapshotMetadata) (io.ReadCloser, error) {
-	return s.Data.ArchiveFormat2(m.GetIndex(), auth.SortByRange)
+	return s.Data.ArchiveFormat2(m.GetIndex(), auth.SortByRange, s.options.Failed)
 }
+
+// Send returns a new copy of the store and its last entry. The caller closes the copy.
+func (s *State) Send() (store.Applied, io.ReadCloser, error) { return s.Data.Send(s.options.Failed) }
 
 // Discard implements replica.State.
 func (s *State) Discard(index uint64) { s.Data.Discard(index, s.options.Failed) }
