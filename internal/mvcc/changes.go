@@ -4,21 +4,21 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
 )
 
 // Changes calls fn, in order, for each stored change with a revision in [from, v.Revision]. The arguments
-// revisions and bytes limit the number of revisions and the total size of the records. Changes stops early at
+// revisions and bytes limit the number of revisions and the total size of what is read. Changes stops early at
 // either limit, or when fn has returned false, but never within a revision. next is the revision to continue
 // with.
+//
+// Changes first calls wanted with the key of a change. If it returns false, the change is skipped, and its record is not read.
 //
 // The Change, including its record and key, is valid only until fn returns. Errors:
 // errs.Compacted if the history since from is incomplete, or a failure of the
 // store, such as store.ErrReplaced.
-func (v *View) Changes(from int64, revisions, bytes int, fn func(*Change) bool) (next int64, err error) {
+func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string) bool, fn func(*Change) bool) (next int64, err error) {
 	if from > v.Revision {
 		return from, nil
 	}
@@ -36,16 +36,19 @@ func (v *View) Changes(from int64, revisions, bytes int, fn func(*Change) bool) 
 		if r.Main > c.Revision.Main && (!more || bytes <= 0) {
 			return r.Main, nil
 		}
-		record, err := records.Value()
-		var key []byte
-		if err == nil {
-			key, err = keyOf(record)
-		}
+		key, err := keyAt(records)
 		if err != nil {
 			return 0, fmt.Errorf("mvcc: change %v: %w", r, err)
 		}
-		c = Change{Revision: r, Tombstone: records.Tombstone(), Record: record, key: view(key)}
-		bytes -= len(record)
+		c = Change{Revision: r, Tombstone: records.Tombstone(), key: view(key)}
+		if !wanted(c.key) {
+			bytes -= len(key)
+			continue
+		}
+		if c.Record, err = records.Value(); err != nil {
+			return 0, fmt.Errorf("mvcc: change %v: %w", r, err)
+		}
+		bytes -= len(c.Record)
 		more = fn(&c) && more
 	}
 	if err := records.Close(); err != nil {
@@ -54,14 +57,14 @@ func (v *View) Changes(from int64, revisions, bytes int, fn func(*Change) bool) 
 	return last + 1, nil
 }
 
-// keyOf returns the key of a record. It aliases the record.
-func keyOf(record []byte) ([]byte, error) {
-	if f, typ, n := protowire.ConsumeTag(record); f == fieldKey && typ == protowire.BytesType {
-		if key, m := protowire.ConsumeBytes(record[n:]); m >= 0 {
-			return key, nil
-		}
+// keyAt returns the key of the record at a cursor, from its entry. It is valid until the cursor moves.
+func keyAt(records *store.Records) (key []byte, err error) {
+	entry, err := records.Entry()
+	if err != nil || records.Tombstone() {
+		return entry, err
 	}
-	return nil, errRecord
+	_, key, err = parseEntry(entry)
+	return key, err
 }
 
 // Creates reports whether the change has created the key.
@@ -79,7 +82,9 @@ func (c *Change) Creates() bool {
 // Previous returns the record that the key of a change had before the change's
 // revision. It is nil if the key did not exist, or if that record is compacted. It
 // may read the disk. Its error is a failure of the store.
-func (v *View) Previous(c *Change) ([]byte, error) {
+//
+// A record that is not cached is read into buf, if it fits. It does not enter the cache, where it would evict live values.
+func (v *View) Previous(c *Change, buf []byte) ([]byte, error) {
 	before := c.Revision.Main - 1
 	if before < v.Compacted || c.Creates() {
 		return nil, nil
@@ -92,7 +97,10 @@ func (v *View) Previous(c *Change) ([]byte, error) {
 	if old == nil {
 		return nil, nil
 	}
-	record, err := v.keyspace.load(old)
+	if record := v.keyspace.cache.get(old); record != nil {
+		return record, nil
+	}
+	record, _, err := v.keyspace.store.Record(old.revision(), buf)
 	switch {
 	case errors.Is(err, store.ErrNotFound) && before < v.keyspace.sweeping.Load():
 		return nil, nil

@@ -22,10 +22,12 @@ type told struct {
 
 func tell(t *testing.T, v *View, c *Change) told {
 	t.Helper()
-	before, err := v.Previous(c)
+	before, err := v.Previous(c, nil)
 	require.NoError(t, err)
 	return told{c.Revision.Main, c.Revision.Sub, c.Tombstone, string([]byte(c.Key())), string(c.Record), string(before)}
 }
+
+func allKeys(string) bool { return true }
 
 // walk reads the changes since revision from in short calls of Changes. No call may
 // split a revision.
@@ -33,7 +35,7 @@ func walk(t *testing.T, v *View, from int64, r *rand.Rand) (all []told) {
 	t.Helper()
 	for from <= v.Revision {
 		left := r.IntN(10)
-		next, err := v.Changes(from, 1+r.IntN(20), 1+r.IntN(1000), func(c *Change) bool {
+		next, err := v.Changes(from, 1+r.IntN(20), 1+r.IntN(1000), allKeys, func(c *Change) bool {
 			all = append(all, tell(t, v, c))
 			left--
 			return left > 0
@@ -111,7 +113,7 @@ func TestChanges_AreThoseOfTheUpdates(t *testing.T) {
 			require.Equal(t, want, read, "seed %d, from %d", seed, from)
 		}
 		if view.Compacted > 1 {
-			_, err = view.Changes(view.Compacted-1, 10, 10, func(*Change) bool { return true })
+			_, err = view.Changes(view.Compacted-1, 10, 10, allKeys, func(*Change) bool { return true })
 			require.ErrorIs(t, err, errs.Compacted)
 		}
 		require.NoError(t, s.Close())
@@ -156,7 +158,7 @@ func TestSweep_KeepsDeletionsAtTheCompactedRevision(t *testing.T) {
 		require.NoError(t, b.Commit())
 	}
 	var seen []told
-	_, err = view.Changes(3, 10, 1000, func(c *Change) bool {
+	_, err = view.Changes(3, 10, 1000, allKeys, func(c *Change) bool {
 		seen = append(seen, tell(t, view, c))
 		return true
 	})
@@ -164,5 +166,28 @@ func TestSweep_KeepsDeletionsAtTheCompactedRevision(t *testing.T) {
 	require.Len(t, seen, 1)
 	require.True(t, seen[0].tombstone)
 	require.Equal(t, "k", seen[0].key)
+	require.NoError(t, s.Close())
+}
+
+func TestPrevious_ReadsIntoTheBufferAndCachesNothing(t *testing.T) {
+	s := open(t, disk.New())
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	u.Put([]byte("k"), []byte("old"), 0)
+	u.End()
+	commit(t, s, u)
+	old := u.Changes()[0].Record
+	u, err = Load(s, 2, 1<<20) // with an empty cache
+	require.NoError(t, err)
+	u.Put([]byte("k"), []byte("new"), 0)
+	u.End()
+	view := commit(t, s, u)
+
+	cached, buf := view.keyspace.cache.bytes(), make([]byte, len(old))
+	record, err := view.Previous(&u.Changes()[0], buf)
+	require.NoError(t, err)
+	require.Equal(t, old, record)
+	require.Equal(t, old, buf)
+	require.Equal(t, cached, view.keyspace.cache.bytes())
 	require.NoError(t, s.Close())
 }

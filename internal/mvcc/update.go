@@ -15,7 +15,7 @@ type Change struct {
 	// is shared and never changed.
 	Record []byte
 
-	key     string // in Record
+	key     string // valid as long as Record
 	version *version
 }
 

@@ -336,6 +336,9 @@ func (c *Records) nextKey() bool {
 // Revision returns the revision of the record at the cursor.
 func (c *Records) Revision() Revision { return c.revision }
 
+// Entry returns the entry of the record at the cursor, valid until Next. It does not read the record.
+func (c *Records) Entry() ([]byte, error) { return c.Cursor.Value() }
+
 // Tombstone reports whether the record at the cursor is a tombstone.
 func (c *Records) Tombstone() bool { return c.tombstone }
 

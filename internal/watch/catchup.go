@@ -15,7 +15,7 @@ import (
 // these steps:
 //
 //   - plan: a watcher that has caught up is live again. One below the compacted revision is cancelled.
-//   - read: it reads a slice of the history from the store, from the lowest w.next on.
+//   - read: it reads a slice of the history from the store, usually from the lowest w.next on (see start).
 //   - tell: it sends the events, as far as the client has room, and advances w.next.
 
 // Limits of one slice: the bytes of its events, the bytes of records read, and the revisions
@@ -35,7 +35,9 @@ type finding struct {
 
 	view *mvcc.View
 	from int64
-	last map[string]past // by key, if a watcher wants previous records
+	// recent is set for every second slice. See start.
+	recent bool
+	last   map[string]past // by key, if a watcher wants previous records
 }
 
 // past has the records of a key before and after the revision past.main. nil means that the key did not exist.
@@ -105,6 +107,7 @@ func (h *Hub) slice(s *Stream, f *finding) (newest, open bool) {
 		s.tell(f, next)
 		s.sink.Flush()
 		s.share *= 2
+		f.recent = !f.recent
 		newest = next > f.view.Revision
 	}
 	return newest, true
@@ -190,12 +193,7 @@ func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {
 	if !slices.Equal(f.list, served) {
 		f.list, f.index = slices.Clone(served), nil
 	}
-	f.view, f.from, f.bytes = view, 0, 0
-	for _, w := range f.list {
-		if !w.dead && (f.from == 0 || w.next < f.from) {
-			f.from = w.next
-		}
-	}
+	f.view, f.from, f.bytes = view, f.start(view.Revision), 0
 	h.mu.batches++
 	if f.batch, _ = h.spare.Get().(*batch); f.batch == nil {
 		f.batch = &batch{}
@@ -203,6 +201,32 @@ func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {
 	f.batch.reset(h.mu.batches)
 	return f
 }
+
+// recentShare defines recent watchers: they lack at most 1/recentShare of the revisions that the last one lacks.
+const recentShare = 16
+
+// start returns the first revision of a slice, which is the lowest cursor. Every second slice serves only the recent
+// watchers, if there are any. Otherwise they would get no event until the others have replayed their history.
+func (f *finding) start(newest int64) int64 {
+	from := f.lowest(0)
+	if f.recent {
+		return max(from, f.lowest(newest-(newest-from)/recentShare))
+	}
+	return from
+}
+
+// lowest returns the lowest cursor that is not below least, or 0 if there is none.
+func (f *finding) lowest(least int64) (next int64) {
+	for _, w := range f.list {
+		if w.next >= least && (next == 0 || w.next < next) {
+			next = w.next
+		}
+	}
+	return next
+}
+
+// serves reports whether the slice begins early enough for w.
+func (f *finding) serves(w *watcher) bool { return w.next >= f.from }
 
 // end releases the memory of a slice: a stream that waits for room keeps none of it.
 func (f *finding) end(h *Hub) {
@@ -229,7 +253,7 @@ func (f *finding) read(most int) (next int64, err error) {
 	var c *mvcc.Change
 	var known bool
 	visit := func(w *watcher) {
-		if !w.wants(c) {
+		if !f.serves(w) || !w.wants(c) {
 			return
 		}
 		if !known {
@@ -241,12 +265,18 @@ func (f *finding) read(most int) (next int64, err error) {
 		b.add(w, c.Revision.Main)
 	}
 	var failed error
-	next, err = f.view.Changes(f.from, sliceRevisions, sliceRead, func(change *mvcc.Change) bool {
-		if failed != nil {
-			return false
-		}
+	var groups []*group // of the key of c
+	watched := func(key string) bool {
+		groups = f.index.groups(groups[:0], key)
+		return len(groups) > 0 && failed == nil
+	}
+	next, err = f.view.Changes(f.from, sliceRevisions, sliceRead, watched, func(change *mvcc.Change) bool {
 		c, known = change, false
-		f.index.match(c.Key(), visit)
+		for _, g := range groups {
+			for _, w := range g.watchers {
+				visit(w)
+			}
+		}
 		failed = f.complete(c, known)
 		if len(b.matches) > most && len(f.list) > 1 {
 			failed = errTooMuch
@@ -270,7 +300,7 @@ func (f *finding) complete(c *mvcc.Change, event bool) (err error) {
 	case known && p.main < c.Revision.Main:
 		p.before = p.after
 	case !known:
-		if p.before, err = f.view.Previous(c); err != nil {
+		if p.before, err = f.view.Previous(c, nil); err != nil {
 			return err
 		}
 	}
@@ -297,7 +327,7 @@ func (s *Stream) tell(f *finding, next int64) {
 	header, reached := s.sink.Header(), min(next-1, f.view.Revision)
 	h.mu.Lock()
 	for _, w := range f.list {
-		if w.batch != b.number {
+		if f.serves(w) && w.batch != b.number {
 			w.next = max(w.next, next)
 		}
 	}

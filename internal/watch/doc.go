@@ -12,12 +12,15 @@
 // Live: Take appends the changes of a batch to the inbox, on the goroutine that applies
 // entries. Step runs on another goroutine. It finds the watchers of each change, encodes each
 // event once, and offers each stream the responses of its watchers. It never waits for a
-// client. If a stream has no room, or a response exceeds liveBytes, all watchers of the stream lag from the first
-// revision that they did not get. All watchers of the hub lag if the inbox overflows, a snapshot replaces the
-// state, a batch exceeds maxMatches, or a previous record cannot be read.
+// client. Instead, watchers lag from the first revision that they did not get:
 //
-// Lagging: CatchUp reads the history from the store, beginning at the lowest cursor of the
-// stream's lagging watchers. It reads one slice at a time and offers the events. If the sink is
+//   - one watcher, if its response exceeds liveBytes;
+//   - the watchers of a stream, if it has no room;
+//   - the watchers of the changed keys, if a batch exceeds maxMatches or a previous record cannot be read;
+//   - all watchers, if the inbox overflows or a snapshot replaces the state.
+//
+// Lagging: CatchUp reads the history from the store, beginning at the cursors of the stream's lagging watchers. It reads
+// the records of watched keys only, one slice at a time, and offers the events. If the sink is
 // full, it resumes when there is room. Once a cursor has passed the position, its watcher is
 // live again. That is decided under the lock with which Step delivers. If a cursor is below the
 // compacted revision, its watcher is cancelled.

@@ -73,7 +73,8 @@ type Hub struct {
 	batch   batch
 	groups  []*group
 	out     []byte
-	offered int // bytes since the last flush
+	prev    [stepBytes]byte // room for a previous record
+	offered int             // bytes since the last flush
 	flushes []*Stream
 }
 
@@ -176,11 +177,16 @@ func (h *Hub) eachLocked(list *[]*watcher, fn func(*watcher)) {
 		if i < len(*list) {
 			fn((*list)[i])
 		}
-		if h.mu.visits++; h.mu.visits >= heldVisits {
-			h.mu.visits = 0
-			h.mu.Unlock()
-			h.mu.Lock()
-		}
+		h.visitedLocked()
+	}
+}
+
+// visitedLocked counts a visit, and unlocks the hub for a moment after heldVisits of them.
+func (h *Hub) visitedLocked() {
+	if h.mu.visits++; h.mu.visits >= heldVisits {
+		h.mu.visits = 0
+		h.mu.Unlock()
+		h.mu.Lock()
 	}
 }
 
@@ -215,11 +221,29 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 				s.lagLocked()
 			}
 		}
-		h.arriveLocked(to)
 	} else {
-		h.loseLocked(to)
+		h.deferLocked(changes)
 	}
+	h.arriveLocked(to)
 	h.finishLocked(b.streams[waiting:])
+}
+
+// deferLocked makes the watchers of the changed keys lag, so that they read the changes from the store. The others stay live.
+func (h *Hub) deferLocked(changes []mvcc.Change) {
+	seen := map[*group]bool{}
+	for i := range changes {
+		h.groups = h.mu.index.groups(h.groups[:0], changes[i].Key())
+		for _, g := range h.groups {
+			if !seen[g] {
+				seen[g] = true
+				h.eachLocked(&g.watchers, func(w *watcher) {
+					w.stream.dropBackLocked(w)
+					w.stream.scheduleLocked()
+				})
+			}
+		}
+		h.visitedLocked()
+	}
 }
 
 // finishLocked sends the progress responses that have waited for the new position. It unlocks the
@@ -298,7 +322,7 @@ func (h *Hub) completeLocked() bool {
 		if b.incomplete = b.bytes > completeBytes; b.incomplete {
 			break
 		}
-		prev, err := view.Previous(e.change)
+		prev, err := view.Previous(e.change, h.prev[:0])
 		if err != nil {
 			return false // CatchUp will meet the same error
 		}
@@ -324,8 +348,8 @@ const (
 )
 
 // deliverLocked offers a stream the responses of its watchers in the batch. It returns false if
-// the stream has no room, or if a response exceeds liveBytes or lacks previous records. Each watcher that has received
-// its events continues at revision to+1.
+// the stream has no room. Each watcher that has received its events continues at revision to+1. If its response exceeds
+// liveBytes or lacks previous records, a watcher lags.
 func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 	b, header := &h.batch, s.sink.Header()
 	slices.Reverse(s.touched) // eachLocked has found them backwards
@@ -339,7 +363,9 @@ func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 		}
 		h.offered += len(out)
 		for _, w := range s.touched[first:end] {
-			w.next, w.told = to+1, true
+			if w.live {
+				w.next, w.told = to+1, true
+			}
 		}
 		h.events.Add(uint64(events))
 		out, first, messages, events = out[:0], end, 0, 0
@@ -351,8 +377,9 @@ func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 		}
 		size := b.size(w)
 		if size > liveBytes || w.prev && b.incomplete {
-			offer(i)
-			return false
+			s.dropBackLocked(w)
+			s.scheduleLocked()
+			continue
 		}
 		if len(out)+size+maxResponseOverhead > h.chunk && !offer(i) {
 			return false

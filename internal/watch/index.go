@@ -45,22 +45,6 @@ func (x *index) remove(w *watcher) {
 	}
 }
 
-// match calls fn for the watchers of a key.
-func (x *index) match(key string, fn func(*watcher)) {
-	if g := x.keys[key]; g != nil {
-		for _, w := range g.watchers {
-			fn(w)
-		}
-	}
-	if x.ranges.root != nil {
-		x.ranges.root.around(key, func(g *group) {
-			for _, w := range g.watchers {
-				fn(w)
-			}
-		})
-	}
-}
-
 // groups appends the groups that contain a key.
 func (x *index) groups(to []*group, key string) []*group {
 	if g := x.keys[key]; g != nil {

@@ -330,22 +330,23 @@ func (s *Stream) livingLocked() bool {
 
 // lagLocked makes all live watchers lag.
 func (s *Stream) lagLocked() {
-	s.h.eachLocked(&s.all, func(w *watcher) {
-		if w.live && !w.dead && !s.closed {
-			w.live = false
-			w.next = max(w.next, s.h.mu.position+1)
-			s.lagging = append(s.lagging, w)
-			s.h.mu.slow++
-		}
-	})
-	if !s.closed {
-		s.scheduleLocked()
+	s.h.eachLocked(&s.all, s.dropBackLocked)
+	s.scheduleLocked()
+}
+
+// dropBackLocked makes a watcher lag, if it is live. The caller must schedule the stream.
+func (s *Stream) dropBackLocked(w *watcher) {
+	if w.live && !w.dead && !s.closed {
+		w.live = false
+		w.next = max(w.next, s.h.mu.position+1)
+		s.lagging = append(s.lagging, w)
+		s.h.mu.slow++
 	}
 }
 
 // scheduleLocked puts the stream into the backlog if watchers lag.
 func (s *Stream) scheduleLocked() {
-	if !s.behind && len(s.lagging) > 0 {
+	if !s.closed && !s.behind && len(s.lagging) > 0 {
 		s.behind = true
 		s.h.lagging.push(s)
 	}

@@ -1,0 +1,86 @@
+package watch
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A watcher must not pay for the keys, the events or the history of other watchers.
+
+func TestCatchUp_SkipsTheValuesOfOtherKeys(t *testing.T) {
+	r := newRig(t)
+	for range 4 {
+		r.put("other", strings.Repeat("v", sliceRead))
+	}
+	r.put("k", "v")
+	r.commit()
+	s, stream := r.client(1000)
+	stream.Create(Request{Key: []byte("k"), Start: 1})
+	r.hub.Next()
+	require.Equal(t, []string{"0@6 created", "0@6 k=v@6"}, hear(s), "one slice is enough")
+}
+
+func TestCatchUp_RecentWatcherDoesNotWaitForAReplay(t *testing.T) {
+	const versions = 40
+	r := newRig(t)
+	for range versions {
+		r.put("k", strings.Repeat("v", sliceBytes))
+	}
+	r.commit()
+	s, stream := r.client(1 << 30)
+	stream.Create(Request{Key: []byte("k"), Start: 2})
+	stream.Create(Request{Key: []byte("k"), Start: r.view.Revision - 1})
+	hear(s)
+	r.settle()
+
+	want := []string{"0@2", "1@40", "0@3", "1@41"}
+	for revision := 4; revision <= versions+1; revision++ {
+		want = append(want, fmt.Sprint("0@", revision))
+	}
+	var got []string
+	for m := s.read(); m != nil; m = s.read() {
+		require.Len(t, m.Events, 1)
+		got = append(got, fmt.Sprint(m.WatchId, "@", m.Events[0].Kv.ModRevision))
+	}
+	require.Equal(t, want, got)
+}
+
+func TestStep_OnlyTheWatcherOfALargeValueLags(t *testing.T) {
+	r := newRig(t)
+	s, stream := r.client(1 << 30)
+	for _, k := range []string{"a", "large", "b", "quiet"} {
+		stream.Create(key(k))
+	}
+	hear(s)
+	r.update.Put([]byte("a"), []byte("1"), 0)
+	r.update.Put([]byte("large"), make([]byte, liveBytes), 0)
+	r.put("b", "2")
+	r.commit()
+	r.hub.Step()
+	require.Equal(t, 1, r.hub.Stats().Slow)
+	stream.Ask()
+	require.ElementsMatch(t, []string{"0@2 a=1@2", "2@2 b=2@2"}, hear(s))
+	r.settle()
+	require.Equal(t, "large", string(s.read().Events[0].Kv.Key))
+	require.Equal(t, []string{"-1@2"}, hear(s))
+}
+
+func TestStep_OnlyTheWatchersOfALargeBatchLag(t *testing.T) {
+	r := newRig(t)
+	r.hub.matches = 1
+	s, stream := r.client(1 << 30)
+	for _, k := range []string{"a", "a", "b", "quiet"} {
+		stream.Create(key(k))
+	}
+	hear(s)
+	r.update.Put([]byte("a"), []byte("1"), 0)
+	r.put("b", "2")
+	r.commit()
+	r.hub.Step()
+	require.Equal(t, 3, r.hub.Stats().Slow)
+	r.settle()
+	require.ElementsMatch(t, []string{"0@2 a=1@2", "1@2 a=1@2", "2@2 b=2@2"}, hear(s))
+}
