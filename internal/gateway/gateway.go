@@ -181,6 +181,7 @@ func (g *Gateway) forward(client net.Conn) {
 		return
 	}
 	defer g.release(member)
+	limitUnsent(client)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
