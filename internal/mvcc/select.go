@@ -68,11 +68,15 @@ func mostCandidates(r *etcdserverpb.RangeRequest) int64 {
 	return 2 * (r.Limit + 1)
 }
 
-// candidates returns keys from eachMatch, in its order. They
+// candidates returns keys from eachMatch, which the caller must pass to order. They
 // include the keys of the answer, and one more if the limit cuts the answer.
 func (v *View) candidates(s span, rev int64, r *etcdserverpb.RangeRequest) (list []found) {
 	most := mostCandidates(r)
+	by, cut := comparison(r), false
 	v.eachMatch(s, rev, r, func(f found) bool {
+		if cut && by(f, list[r.Limit]) >= 0 { // more keys than the limit precede f
+			return true
+		}
 		if list = append(list, f); int64(len(list)) < most {
 			return true
 		}
@@ -80,8 +84,7 @@ func (v *View) candidates(s span, rev int64, r *etcdserverpb.RangeRequest) (list
 			return false
 		}
 		order(list, r)
-		list = list[:r.Limit+1]
-		slices.SortFunc(list, func(a, b found) int { return cmp.Compare(a.key, b.key) })
+		list, cut = list[:r.Limit+1], true
 		return true
 	})
 	return list
@@ -95,9 +98,22 @@ func outside(r *etcdserverpb.RangeRequest, v *version) bool {
 		(r.MaxCreateRevision != 0 && v.create > r.MaxCreateRevision)
 }
 
-// order sorts list as requested. The list is in the order of eachMatch, and equal elements stay in that
-// order.
+// order sorts keys from eachMatch as requested. Equal elements are in key order.
 func order(list []found, r *etcdserverpb.RangeRequest) {
+	by := comparison(r)
+	if by == nil {
+		return
+	}
+	slices.SortFunc(list, func(a, b found) int {
+		if c := by(a, b); c != 0 {
+			return c
+		}
+		return cmp.Compare(a.key, b.key)
+	})
+}
+
+// comparison returns the sort order of a request, or nil if it sorts by key.
+func comparison(r *etcdserverpb.RangeRequest) func(a, b found) int {
 	var by func(a, b found) int
 	switch r.SortTarget {
 	case etcdserverpb.RangeRequest_VERSION:
@@ -109,11 +125,10 @@ func order(list []found, r *etcdserverpb.RangeRequest) {
 	case etcdserverpb.RangeRequest_VALUE:
 		by = func(a, b found) int { return bytes.Compare(Value(a.kv), Value(b.kv)) }
 	default:
-		return
+		return nil
 	}
 	if r.SortOrder == etcdserverpb.RangeRequest_DESCEND {
-		asc := by
-		by = func(a, b found) int { return asc(b, a) }
+		return func(a, b found) int { return by(b, a) }
 	}
-	slices.SortStableFunc(list, by)
+	return by
 }

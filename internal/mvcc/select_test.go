@@ -3,6 +3,7 @@ package mvcc
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -82,5 +83,17 @@ func TestOldVersion_BehindManyIsNotReadAtOnce(t *testing.T) {
 			room := NewRoom()
 			require.Equal(t, near, view.Fits(r, &room), "%v", r)
 		}
+	}
+}
+
+// Keys that sort behind the kept ones, or equal to the last of them, cause no further sorting.
+func TestCandidates_SkipsKeysBehindTheLimit(t *testing.T) {
+	view := viewOfKeys(t, 1000)
+	for _, target := range []etcdserverpb.RangeRequest_SortTarget{etcdserverpb.RangeRequest_MOD, etcdserverpb.RangeRequest_VERSION} {
+		r := everything(0)
+		r.Limit, r.SortOrder, r.SortTarget = 10, etcdserverpb.RangeRequest_ASCEND, target
+		s := newSpan(r.Key, r.RangeEnd)
+		require.True(t, slices.EqualFunc(view.collect(s, view.Revision)[:11], view.candidates(s, view.Revision, r),
+			func(a, b found) bool { return a.key == b.key }), "%v", target)
 	}
 }
