@@ -1,6 +1,9 @@
 package mvcc
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 const (
 	// fanout is the largest number of keys in a leaf, and of children in an inner node. A new
@@ -186,18 +189,18 @@ func (w *writer) add(key string, delta int, main int64) {
 // insert puts a new key into the tree, which does not have it yet.
 func (w *writer) insert(key string, v *version) {
 	w.root = w.own(w.root)
-	if right := w.insertInto(w.root, key, v); right != nil {
+	if right, bound := w.insertInto(w.root, key, v); right != nil {
 		left := w.root
 		w.root = &node{gen: w.gen, kids: []*node{left, right}}
 		w.root.keys.insert(0, "")
-		w.root.keys.insert(1, right.first())
+		w.root.keys.insert(1, bound)
 		w.root.sum()
 	}
 }
 
 // insertInto inserts below n, which belongs to the writer. If n overflows, it is split: n keeps the left
-// part, and insertInto returns the right one. The first key of the right part is its bound.
-func (w *writer) insertInto(n *node, key string, v *version) (right *node) {
+// part, and insertInto returns the right one with its bound.
+func (w *writer) insertInto(n *node, key string, v *version) (right *node, bound string) {
 	n.noteKey(v)
 	i := 0
 	if n.leaf() {
@@ -206,16 +209,16 @@ func (w *writer) insertInto(n *node, key string, v *version) (right *node) {
 	} else {
 		i = n.child(key)
 		n.kids[i] = w.own(n.kids[i])
-		split := w.insertInto(n.kids[i], key, v)
-		if split == nil {
-			return nil
+		kid, kidBound := w.insertInto(n.kids[i], key, v)
+		if kid == nil {
+			return nil, ""
 		}
 		i++
-		n.keys.insert(i, split.first())
-		n.kids = slices.Insert(n.kids, i, split)
+		n.keys.insert(i, kidBound)
+		n.kids = slices.Insert(n.kids, i, kid)
 	}
 	if !n.full() {
-		return nil
+		return nil, ""
 	}
 	return w.split(n, i == n.keys.len()-1)
 }
@@ -224,17 +227,21 @@ func (n *node) full() bool {
 	return n.keys.len() > fanout || (n.keys.len() >= 4 && n.keys.size() > fatNode)
 }
 
-// split leaves the left part of n in place and returns the right one. Normally each part gets half of the
-// keys. If atEnd is set, as when keys arrive in order, the right part gets only the last key or child, so
-// that the left parts stay full.
-func (w *writer) split(n *node, atEnd bool) *node {
+// split leaves the left part of n in place and returns the right one with its bound. Normally each part gets half of the
+// keys. If atEnd is set, as when keys arrive in order, the left part stays full, or nearly so. Later keys just below the
+// new one must then go to the right part. Otherwise descending keys would split the left part again and again.
+func (w *writer) split(n *node, atEnd bool) (right *node, bound string) {
 	m := n.keys.len() / 2
-	if atEnd {
+	switch {
+	case atEnd && n.leaf():
 		m = n.keys.len() - 1
+		bound = n.key(m-1) + "\x00" // the lowest possible bound
+	case atEnd:
+		m = n.keys.len() - 2 // both parts of the child that was split
 	}
-	right := w.part(n, m, n.keys.len())
+	right = w.part(n, m, n.keys.len())
 	*n = *w.part(n, 0, m)
-	return right
+	return right, cmp.Or(bound, right.first())
 }
 
 // remove takes a dead key out of the tree. It reports whether the keys of the leaf had to be copied.

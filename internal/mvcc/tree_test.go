@@ -208,19 +208,39 @@ func TestTree_InsertionInOrderFillsLeaves(t *testing.T) {
 	tr := w.publish(2)
 	check(t, tr)
 	require.Equal(t, n, tr.len())
-	leaves := 0
-	var walk func(*node)
-	walk = func(n *node) {
-		if n.leaf() {
-			leaves++
-		}
-		for _, k := range n.kids {
-			walk(k)
-		}
-	}
-	walk(tr.root)
+	leaves, inner := countNodes(tr.root)
 	require.LessOrEqual(t, leaves, n/fanout+2)
+	require.LessOrEqual(t, inner, leaves/(fanout-1)+2)
 	require.Equal(t, 12_345, tr.below("00012345"))
+}
+
+func countNodes(n *node) (leaves, inner int) {
+	if n.leaf() {
+		return 1, 0
+	}
+	for _, k := range n.kids {
+		l, i := countNodes(k)
+		leaves, inner = leaves+l, inner+i
+	}
+	return leaves, inner + 1
+}
+
+// The descending keys arrive behind a full leaf, or in the last child of a full inner node.
+func TestTree_DescendingInsertionFillsHalfOfEachNode(t *testing.T) {
+	for _, ascending := range []int{0, fanout, fanout*(fanout-1) + 1, fanout * fanout} {
+		w := newWriter()
+		for i := range ascending {
+			w.insert(fmt.Sprintf("a%08d", i), made(2))
+		}
+		for i := 10_000; i > 0; i-- {
+			w.insert(fmt.Sprintf("b%08d", i), made(2))
+		}
+		tr := w.publish(2)
+		check(t, tr)
+		leaves, inner := countNodes(tr.root)
+		assert.LessOrEqual(t, leaves, tr.len()/(fanout/2)+2, "leaves after %d ascending keys", ascending)
+		assert.LessOrEqual(t, inner, leaves/(fanout/2)+3, "inner nodes after %d ascending keys", ascending)
+	}
 }
 
 // Nodes with long keys are too large to be merged.
