@@ -240,12 +240,19 @@ func (l *Listing) sizeOf(f found) int {
 	case f.kv != nil:
 		return len(f.kv)
 	case l.request.KeysOnly:
-		list := [1]found{f}
-		stripValues(list[:], false)
-		return len(list[0].kv)
+		var buf [256]byte // on the stack; most keys fit
+		return len(f.appendKeyOnly(buf[:0]))
 	}
 	return int(f.version.size)
 }
+
+// appendKeyOnly appends the record of a keys-only reply, which has no value and no lease.
+func (f *found) appendKeyOnly(b []byte) []byte {
+	return appendKeyValue(b, f.key, f.version.create, f.version.main, f.version.count, "", 0)
+}
+
+// keysOnlyBytes is the size of the allocations that the records of a keys-only reply share.
+const keysOnlyBytes = 4 << 10
 
 // walk calls fn for the selected keys, in key order.
 func (l *Listing) walk(fn func(found) error) error {
@@ -285,11 +292,14 @@ func (l *Listing) each(fn func(record []byte) error) error {
 // selected calls fn for the keys of the answer, in its order. It reads no records. For a keys-only
 // request it builds them from the index.
 func (l *Listing) selected(fn func(found) error) error {
+	var free []byte // never reused, because fn may keep the records
 	give := func(f found) error {
 		if f.kv == nil && l.request.KeysOnly {
-			list := [1]found{f}
-			stripValues(list[:], false)
-			f.kv = list[0].kv
+			if most := len(f.key) + maxKeyValueOverhead; cap(free) < most {
+				free = make([]byte, 0, max(most, min(l.Size+maxKeyValueOverhead, keysOnlyBytes)))
+			}
+			b := f.appendKeyOnly(free)
+			f.kv, free = slices.Clip(b), b[len(b):]
 		}
 		return fn(f)
 	}

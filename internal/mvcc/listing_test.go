@@ -185,3 +185,26 @@ func TestList_ChecksTheBudgetBeforeItCollects(t *testing.T) {
 	require.ErrorIs(t, err, errs.TooManyRequests)
 	require.Less(t, allocations, 5.0)
 }
+
+func TestListing_KeysOnlyRecordsShareAllocations(t *testing.T) {
+	const keys = 5000
+	view, r := viewOfKeys(t, keys), everything(0)
+	r.KeysOnly = true
+	want, err := view.Range(r)
+	require.NoError(t, err)
+	got := make([][]byte, 0, keys)
+	allocations := testing.AllocsPerRun(1, func() {
+		l, err := view.List(r, 1<<20)
+		require.NoError(t, err)
+		defer l.Close()
+		size := 0
+		got = got[:0]
+		require.NoError(t, l.Each(func(record []byte) error {
+			got, size = append(got, record), size+fieldSize(len(record))
+			return nil
+		}))
+		require.Equal(t, size, l.Size)
+	})
+	require.Equal(t, want.KVs, got)
+	require.Less(t, allocations, keys/10.0)
+}
