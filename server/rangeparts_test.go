@@ -3,6 +3,9 @@ package server
 import (
 	"fmt"
 	"io"
+	"math"
+	"runtime"
+	"runtime/debug"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -89,4 +92,36 @@ func TestRangeStream_SmallOneNeedsNoHeavyPin(t *testing.T) {
 	}
 	require.NoError(t, read("small"))
 	require.ErrorContains(t, read("large"), "too many requests")
+}
+
+// The test is not parallel, because it counts the allocations of the process.
+func TestRangeStream_AllocatesNoCopyOfItsParts(t *testing.T) {
+	if raceDetector {
+		t.Skip("the race detector makes pools drop buffers")
+	}
+	const keys, size = 400, 8000
+	c := testConfig(t)
+	c.MaxRequestBytes = 3 * size
+	conn := dial(t, start(t, c))
+	for k := range keys {
+		require.NoError(t, put(t, conn, fmt.Sprintf("k%03d", k), size))
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // the pools keep their buffers
+	least := math.Inf(1)
+	for range 5 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		s, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, "/etcdserverpb.KV/RangeStream")
+		require.NoError(t, err)
+		require.NoError(t, s.SendMsg(&etcdserverpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+		require.NoError(t, s.CloseSend())
+		for err == nil {
+			err = s.RecvMsg(&etcdserverpb.RangeStreamResponse{})
+		}
+		require.ErrorIs(t, err, io.EOF)
+		runtime.ReadMemStats(&after)
+		least = min(least, float64(after.TotalAlloc-before.TotalAlloc)/(keys*size))
+	}
+	t.Logf("%.2f bytes allocated for each byte of a value", least)
+	require.Less(t, least, 1.7, "the client makes one copy")
 }

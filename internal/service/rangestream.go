@@ -93,7 +93,7 @@ func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.
 		err = l.Each(func(record []byte) error {
 			if keys == want || len(part) > 2*s.c.MaxRequestBytes { // large values may follow many small ones
 				begun = true
-				if err := stream.Send(encoded(appendPart(nil, part))); err != nil {
+				if err := stream.Send(&partReply{fields: part}); err != nil {
 					return err
 				}
 				w.moved()
@@ -113,8 +113,7 @@ func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.
 		}
 	}
 	h := s.header(view.Revision)
-	last := append(h.AppendTo(nil), part...)
-	return stream.Send(encoded(appendPart(nil, appendRange(last, &mvcc.Result{Count: l.Count, More: l.More}))))
+	return stream.Send(&partReply{header: h.AppendTo(nil), fields: appendRange(part, &mvcc.Result{Count: l.Count, More: l.More})})
 }
 
 // nextPart returns the number of keys for the next part, so that its size approaches the target
@@ -129,10 +128,19 @@ func nextPart(keys, bytes, most int) int {
 	return keys
 }
 
-// appendPart appends a RangeStreamResponse with the fields of a RangeResponse.
-func appendPart(b, fields []byte) []byte {
-	b = protowire.AppendTag(b, 1, protowire.BytesType)
-	return protowire.AppendBytes(b, fields)
+// partReply is a RangeStreamResponse.
+type partReply struct {
+	header, fields []byte // the encoded header of the RangeResponse, if any, and its other fields
+}
+
+// SizeVT implements rpc.Message.
+func (p *partReply) SizeVT() int { return 1 + protowire.SizeBytes(len(p.header)+len(p.fields)) }
+
+// MarshalToSizedBufferVT implements rpc.Message.
+func (p *partReply) MarshalToSizedBufferVT(b []byte) (int, error) {
+	b = protowire.AppendTag(b[len(b)-p.SizeVT():][:0], 1, protowire.BytesType)
+	b = protowire.AppendVarint(b, uint64(len(p.header)+len(p.fields)))
+	return len(append(append(b, p.header...), p.fields...)), nil
 }
 
 // toStatus converts err to a gRPC status error, which stream handlers must return.
