@@ -185,11 +185,11 @@ func (k *Keyspace) readCold(list []*found) error {
 	if len(list) == 0 {
 		return nil
 	}
-	revs := make([]store.Revision, len(list))
+	wanted := make([]store.Wanted, len(list))
 	for i, f := range list {
-		revs[i] = f.version.revision()
+		wanted[i] = store.Wanted{Revision: f.version.revision(), Size: int(f.version.size)}
 	}
 	var wrong error
-	err := k.store.ReadRecords(revs, func(i int, record []byte) { wrong = errors.Join(wrong, list[i].take(record)) })
+	err := k.store.ReadRecords(wanted, func(i int, record []byte) { wrong = errors.Join(wrong, list[i].take(record)) })
 	return errors.Join(err, wrong)
 }

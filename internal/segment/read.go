@@ -80,13 +80,17 @@ func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok bool) {
 
 // Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more
 // may or may not be found. Errors: ErrNotFound, a DamageError.
-func (r *Reader) Read(rev Revision) (Record, error) { return r.read(rev, true) }
+func (r *Reader) Read(rev Revision) (Record, error) { return r.read(rev, maxValue, true) }
 
-// Request is like Read, but it may return ErrRequested instead of waiting for the disk. The caller can request more records meanwhile,
-// and then calls Read for each. A disk serves many requests at once in little more time than one.
-func (r *Reader) Request(rev Revision) (Record, error) { return r.read(rev, false) }
+// ReadSized is Read for a value of size bytes. It does not read a large record that follows in the same block. A wrong
+// size costs only time.
+func (r *Reader) ReadSized(rev Revision, size int) (Record, error) { return r.read(rev, size, true) }
 
-func (r *Reader) read(rev Revision, wait bool) (Record, error) {
+// Request is like ReadSized, but it may return ErrRequested instead of waiting for the disk. The caller can request more records meanwhile,
+// and then calls ReadSized for each. A disk serves many requests at once in little more time than one.
+func (r *Reader) Request(rev Revision, size int) (Record, error) { return r.read(rev, size, false) }
+
+func (r *Reader) read(rev Revision, size int, wait bool) (Record, error) {
 	if n := len(r.tail); n > 0 && rev.Main >= r.tail[0].Revision.Main {
 		if i := sort.Search(n, func(i int) bool { return r.tail[i].Revision.Compare(rev) >= 0 }); i < n && r.tail[i].Revision == rev {
 			return r.tail[i], nil
@@ -104,10 +108,27 @@ func (r *Reader) read(rev Revision, wait bool) (Record, error) {
 	if begin == end {
 		return Record{}, ErrNotFound
 	}
+	if enough := begin + blockBytes + recordBytes + int64(size); enough+leastSkipped < end {
+		head, err := r.load(p, begin, enough, wait)
+		if err != nil {
+			return Record{}, err
+		}
+		if one, err := p.search(head, rev); err == nil { // only the whole block can show damage or absence
+			return one, nil
+		}
+	}
 	block, err := r.load(p, begin, end, wait)
 	if err != nil {
 		return Record{}, err
 	}
+	return p.search(block, rev)
+}
+
+// leastSkipped is the fewest bytes at the end of a block that a read leaves out.
+const leastSkipped = 4 << 10
+
+// search returns the record of a revision in a block.
+func (p *part) search(block []byte, rev Revision) (Record, error) {
 	for rest := block; len(rest) > 0; {
 		one, size, err := parseRecord(rest, p.from)
 		if err != nil {

@@ -374,29 +374,36 @@ func (r *reader) meta(name string, durable bool) *SpaceCursor {
 	return &SpaceCursor{r.cursor(key, append(key[:len(key):len(key)], 0), durable)}
 }
 
+// Wanted names a record for ReadRecords.
+type Wanted struct {
+	Revision Revision
+	// Size is the size of the record in bytes. A wrong size costs only time.
+	Size int
+}
+
 // ReadRecords reads the records of live versions with ascending revisions. It calls fn once for each, in any order,
-// with its index in revs. The value is valid during the call. This costs less than separate reads, and the records that
+// with its index in list. The value is valid during the call. This costs less than separate reads, and the records that
 // are not in memory are requested from the disk all at once.
-func (r *reader) ReadRecords(revs []Revision, fn func(i int, value []byte)) error {
+func (r *reader) ReadRecords(list []Wanted, fn func(i int, value []byte)) error {
 	if err := r.enter(); err != nil {
 		return err
 	}
 	defer r.leave()
 	records := r.records.NewReader()
 	defer records.Close()
-	read := func(i int, from func(*segment.Reader, Revision) (segment.Record, error)) error {
-		one, err := from(records, revs[i])
+	read := func(i int, from func(*segment.Reader, Revision, int) (segment.Record, error)) error {
+		one, err := from(records, list[i].Revision, list[i].Size)
 		if errors.Is(err, segment.ErrNotFound) {
-			one.Value, _, err = r.record(revs[i], nil)
+			one.Value, _, err = r.record(list[i].Revision, nil)
 		}
 		if err == nil {
 			fn(i, one.Value)
 		}
 		return err
 	}
-	failed := func(err error) error { return fmt.Errorf("store: read %d records: %w", len(revs), r.cause(err)) }
+	failed := func(err error) error { return fmt.Errorf("store: read %d records: %w", len(list), r.cause(err)) }
 	var requested []int
-	for i := range revs {
+	for i := range list {
 		if err := read(i, (*segment.Reader).Request); errors.Is(err, segment.ErrRequested) {
 			requested = append(requested, i)
 		} else if err != nil {
@@ -404,7 +411,7 @@ func (r *reader) ReadRecords(revs []Revision, fn func(i int, value []byte)) erro
 		}
 	}
 	for _, i := range requested {
-		if err := read(i, (*segment.Reader).Read); err != nil {
+		if err := read(i, (*segment.Reader).ReadSized); err != nil {
 			return failed(err)
 		}
 	}

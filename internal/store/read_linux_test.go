@@ -51,7 +51,11 @@ func TestReadRecords_RequestsMissingRecordsTogether(t *testing.T) {
 			revs = append(revs, Revision{Main: main})
 		}
 		var order []int
-		require.NoError(t, s.ReadRecords(revs, func(i int, got []byte) {
+		var list []Wanted
+		for _, rev := range revs {
+			list = append(list, Wanted{Revision: rev}) // the size is only a hint
+		}
+		require.NoError(t, s.ReadRecords(list, func(i int, got []byte) {
 			order = append(order, i)
 			require.Equal(t, value(revs[i]), got)
 		}))
