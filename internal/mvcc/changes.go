@@ -3,6 +3,7 @@ package mvcc
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
@@ -55,6 +56,31 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 		return 0, fmt.Errorf("mvcc: changes from revision %d: %w", from, err)
 	}
 	return last + 1, nil
+}
+
+// QuietUntil returns a revision next ≥ from such that no key of a range has a change in [from, next). It uses only the
+// index, where each key and each version takes one of the steps. left is the number of unused steps.
+//
+// next is the revision of the first change, or v.Revision+1 if there is none. If the steps do not suffice, or a compaction has
+// reached from, next is from.
+func (v *View) QuietUntil(key, end []byte, from int64, steps int) (next int64, left int) {
+	next, left = max(from, v.Revision+1), steps-1
+	visit := func(_ string, head *version) bool {
+		for left--; left >= 0 && head.after(from-1); left-- {
+			next, head = min(next, head.main), head.older.Load()
+		}
+		return left >= 0
+	}
+	if s := newSpan(key, end); s.ranged {
+		v.tree.ascend(s, math.MinInt64, visit)
+	} else {
+		visit(s.lo, v.tree.get(s.lo))
+	}
+	// A deletion at the compacted revision is still a change, but its key may have left the index.
+	if left < 0 || from <= v.Compacted || from <= v.keyspace.sweeping.Load() {
+		return from, 0
+	}
+	return next, left
 }
 
 // keyAt returns the key of the record at a cursor, from its entry. It is valid until the cursor moves.

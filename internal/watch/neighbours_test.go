@@ -23,6 +23,27 @@ func TestCatchUp_SkipsTheValuesOfOtherKeys(t *testing.T) {
 	require.Equal(t, []string{"0@6 created", "0@6 k=v@6"}, hear(s), "one slice is enough")
 }
 
+func TestCatchUp_SkipsTheHistoryOfOtherKeys(t *testing.T) {
+	r := newRig(t)
+	for _, k := range []string{"p/a", "k", "other"} {
+		for range 4 * sliceRevisions {
+			r.put("other", "")
+		}
+		r.put(k, "v")
+	}
+	r.commit()
+	s, stream := r.client(1000)
+	stream.Create(Request{Key: []byte("k"), Start: 1})
+	stream.Create(Request{Key: []byte("p/"), End: []byte("p0"), Start: 1})
+	hear(s)
+	turns := 0
+	for r.hub.Next() {
+		turns++
+	}
+	require.Equal(t, []string{"1@20481 p/a=v@16386", "0@36866 k=v@32771"}, hear(s))
+	require.Equal(t, 5, turns, "two slices with events, and an empty one for each gap")
+}
+
 func TestCatchUp_RecentWatcherDoesNotWaitForAReplay(t *testing.T) {
 	const versions = 40
 	r := newRig(t)

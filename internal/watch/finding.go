@@ -1,0 +1,179 @@
+package watch
+
+import (
+	"errors"
+
+	"etcd.alt/internal/mvcc"
+)
+
+// Limits of one slice: the bytes of its events, the bytes of records read, and the revisions
+// read. One revision is always read completely.
+const (
+	sliceBytes     = 64 << 10
+	sliceRead      = 2 << 20
+	sliceRevisions = 4096
+)
+
+// finding is a slice of the history for some lagging watchers.
+type finding struct {
+	batch *batch     // set only while CatchUp runs
+	list  []*watcher // the watchers in index
+	index *index
+	bytes int // size of the records of the events found so far, with the previous ones
+
+	view *mvcc.View
+	from int64
+	// recent is set for every second slice. See start.
+	recent bool
+	empty  int             // consecutive slices without events
+	last   map[string]past // by key, if a watcher wants previous records
+}
+
+// past has the records of a key before and after the revision past.main. nil means that the key did not exist.
+type past struct {
+	main          int64
+	before, after []byte
+}
+
+// recentShare defines recent watchers: they lack at most 1/recentShare of the revisions that the last one lacks.
+const recentShare = 16
+
+// start returns the first revision of a slice, which is the lowest cursor. Every second slice serves only the recent
+// watchers, if there are any. Otherwise they would get no event until the others have replayed their history.
+func (f *finding) start(newest int64) int64 {
+	from := f.lowest(0)
+	if f.recent {
+		return max(from, f.lowest(newest-(newest-from)/recentShare))
+	}
+	return from
+}
+
+// lowest returns the lowest cursor that is not below least, or 0 if there is none.
+func (f *finding) lowest(least int64) (next int64) {
+	for _, w := range f.list {
+		if w.next >= least && (next == 0 || w.next < next) {
+			next = w.next
+		}
+	}
+	return next
+}
+
+// serves reports whether the slice begins early enough for w.
+func (f *finding) serves(w *watcher) bool { return w.next >= f.from }
+
+// end releases the memory of a slice: a stream that waits for room keeps none of it.
+func (f *finding) end(h *Hub) {
+	f.batch.reset(0)
+	h.spare.Put(f.batch)
+	f.batch, f.last, f.view = nil, nil, nil
+}
+
+// errTooMuch means that a slice has more (event, watcher) pairs than Hub.matches allows. The next slice serves
+// half as many watchers.
+var errTooMuch = errors.New("watch: too many events for too many watchers")
+
+// read reads a slice and returns the revision after it. With several watchers, it returns
+// errTooMuch if the number of (event, watcher) pairs exceeds the argument most. It does not lock the hub: CatchUp
+// owns lagging watchers, except for their cancellation, which read ignores.
+func (f *finding) read(most int) (next int64, err error) {
+	b := f.batch
+	if f.index == nil {
+		f.index = newIndex()
+		for _, w := range f.list {
+			f.index.add(w)
+		}
+	}
+	var c *mvcc.Change
+	var known bool
+	visit := func(w *watcher) {
+		if !f.serves(w) || !w.wants(c) {
+			return
+		}
+		if !known {
+			known = true
+			b.event(c)
+			b.events[len(b.events)-1].change = nil
+			f.bytes += len(c.Record)
+		}
+		b.add(w, c.Revision.Main)
+	}
+	var failed error
+	var groups []*group // of the key of c
+	watched := func(key string) bool {
+		groups = f.index.groups(groups[:0], key)
+		return len(groups) > 0 && failed == nil
+	}
+	next, err = f.view.Changes(f.from, sliceRevisions, sliceRead, watched, func(change *mvcc.Change) bool {
+		c, known = change, false
+		for _, g := range groups {
+			for _, w := range g.watchers {
+				visit(w)
+			}
+		}
+		failed = f.complete(c, known)
+		if len(b.matches) > most && len(f.list) > 1 {
+			failed = errTooMuch
+		}
+		return f.bytes < sliceBytes && failed == nil
+	})
+	return next, errors.Join(failed, err)
+}
+
+// skip extends a slice that ends before revision next, and returns the new end. If the slice has no events, the
+// index may show that the watched keys are quiet for much longer. The search takes about as long as the empty slices
+// before it, and is repeated when their number has doubled.
+func (f *finding) skip(next int64) int64 {
+	if len(f.batch.events) > 0 {
+		f.empty = 0
+		return next
+	}
+	if f.empty++; f.empty&(f.empty-1) != 0 {
+		return next
+	}
+	until, steps := f.view.Revision+1, f.empty*sliceRevisions
+	for _, w := range f.list {
+		if until > next && f.serves(w) {
+			key, end := w.keys()
+			quiet, left := f.view.QuietUntil(key, end, max(next, w.next), steps)
+			if left == 0 {
+				return next
+			}
+			until, steps = min(until, quiet), left
+		}
+	}
+	return max(next, until)
+}
+
+// complete adds the previous record to the event for c, if a watcher wants that record. The
+// parameter event reports whether c was just added to the batch. The first time a slice needs the
+// previous record of a key, complete reads it from the store. After that, f.last tracks all changes
+// of the key and supplies the record.
+func (f *finding) complete(c *mvcc.Change, event bool) (err error) {
+	at := len(f.batch.events) - 1
+	wanted := event && f.batch.events[at].wanted
+	p, known := f.last[c.Key()]
+	switch {
+	case !known && !wanted:
+		return nil
+	case known && p.main < c.Revision.Main:
+		p.before = p.after
+	case !known:
+		if p.before, err = f.view.Previous(c, nil); err != nil {
+			return err
+		}
+	}
+	if p.main, p.after = c.Revision.Main, nil; !c.Tombstone {
+		p.after = append([]byte(nil), c.Record...)
+	}
+	if f.last == nil {
+		f.last = map[string]past{}
+	}
+	f.last[string([]byte(c.Key()))] = p
+	if wanted && c.Creates() {
+		f.batch.complete(at, c, nil)
+	} else if wanted {
+		f.batch.complete(at, c, p.before)
+		f.bytes += len(p.before)
+	}
+	return nil
+}
