@@ -49,7 +49,7 @@ func NewClient(cfg ClientConfig) *Client {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// maxAnswer bounds the answers of all endpoints except the lease endpoints (maxLeaseAnswer) and pathState (no
+// maxAnswer bounds the answers of all endpoints except the lease endpoints (maxLeaseAnswer, maxAsk) and pathState (no
 // limit).
 const maxAnswer = 4 << 20
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -15,7 +16,14 @@ import (
 const (
 	pathLeases         = "/leases"
 	pathLeasesInternal = "/leases/internal"
+	pathLeasesBatch    = "/leases/batch" // upstream and the first release lack it
 )
+
+// MaxRenewals limits the leases in one call of RenewLeases.
+const MaxRenewals = 1000
+
+// leaseBatch is the request and the response of pathLeasesBatch: a list of lease IDs, each with a TTL.
+type leaseBatch = etcdserverpb.LeaseCheckpointRequest
 
 // leaseMessage is a request or a response of the lease endpoints.
 type leaseMessage interface {
@@ -42,6 +50,26 @@ func (m Management) serveRenew(w http.ResponseWriter, r *http.Request) {
 	}
 	ttl, err := m.RenewLease(r.Context(), ask.ID)
 	answerOfLease(w, &etcdserverpb.LeaseKeepAliveResponse{ID: ask.ID, TTL: ttl}, err)
+}
+
+func (m Management) serveRenewBatch(w http.ResponseWriter, r *http.Request) {
+	var batch leaseBatch
+	if !m.askedOfLease(w, r, &batch) {
+		return
+	}
+	if len(batch.Checkpoints) > MaxRenewals {
+		refuse(w, http.StatusRequestEntityTooLarge, "too many leases")
+		return
+	}
+	ids := make([]int64, len(batch.Checkpoints))
+	for i, one := range batch.Checkpoints {
+		ids[i] = one.ID
+	}
+	ttls, err := m.RenewLeases(r.Context(), ids)
+	for i, ttl := range ttls {
+		batch.Checkpoints[i].Remaining_TTL = ttl
+	}
+	answerOfLease(w, &batch, err)
 }
 
 func (m Management) serveTimeToLive(w http.ResponseWriter, r *http.Request) {
@@ -99,8 +127,31 @@ func answerOfLease(w http.ResponseWriter, res leaseMessage, err error) {
 // current leader.
 func (c *Client) RenewLease(ctx context.Context, url string, id int64) (ttl int64, err error) {
 	var res etcdserverpb.LeaseKeepAliveResponse
-	err = c.askOfLease(ctx, url, pathLeases, &etcdserverpb.LeaseKeepAliveRequest{ID: id}, &res)
+	err = c.askOfLease(ctx, url, pathLeases, &etcdserverpb.LeaseKeepAliveRequest{ID: id}, &res, maxLeaseAnswer)
 	return res.TTL, err
+}
+
+// RenewLeases asks the leader to renew up to MaxRenewals leases, and returns a TTL in seconds for each. A TTL of 0 leaves
+// the result open: the caller must use RenewLease for that lease. If the leader lacks the endpoint, all TTLs are 0. After
+// an error the call may be repeated at the current leader.
+func (c *Client) RenewLeases(ctx context.Context, url string, ids []int64) ([]int64, error) {
+	var ask, res leaseBatch
+	for _, id := range ids {
+		ask.Checkpoints = append(ask.Checkpoints, &etcdserverpb.LeaseCheckpoint{ID: id})
+	}
+	ttls := make([]int64, len(ids))
+	switch err := c.askOfLease(ctx, url, pathLeasesBatch, &ask, &res, maxAsk); {
+	case errors.Is(err, errs.LeaseNotFound): // status 404 refers to the endpoint here
+		return ttls, nil
+	case err != nil:
+		return nil, err
+	case !slices.EqualFunc(res.Checkpoints, ids, func(one *etcdserverpb.LeaseCheckpoint, id int64) bool { return one.ID == id }):
+		return nil, fmt.Errorf("peer: the answer of %s has other leases than the request", pathLeasesBatch)
+	}
+	for i, one := range res.Checkpoints {
+		ttls[i] = one.Remaining_TTL
+	}
+	return ttls, nil
 }
 
 // LeaseTimeToLive asks the leader for the remaining time of a lease. Errors are those of RenewLease.
@@ -108,19 +159,19 @@ func (c *Client) RenewLease(ctx context.Context, url string, id int64) (ttl int6
 func (c *Client) LeaseTimeToLive(ctx context.Context, url string, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error) {
 	var res leasepb.LeaseInternalResponse
 	err := c.askOfLease(ctx, url, pathLeasesInternal,
-		&leasepb.LeaseInternalRequest{LeaseTimeToLiveRequest: &etcdserverpb.LeaseTimeToLiveRequest{ID: id, Keys: keys}}, &res)
+		&leasepb.LeaseInternalRequest{LeaseTimeToLiveRequest: &etcdserverpb.LeaseTimeToLiveRequest{ID: id, Keys: keys}}, &res, maxLeaseAnswer)
 	if err == nil && res.LeaseTimeToLiveResponse == nil {
 		err = fmt.Errorf("peer: the answer of %s is empty", pathLeasesInternal)
 	}
 	return res.LeaseTimeToLiveResponse, err
 }
 
-func (c *Client) askOfLease(ctx context.Context, url, path string, ask, res leaseMessage) error {
+func (c *Client) askOfLease(ctx context.Context, url, path string, ask, res leaseMessage, most int64) error {
 	body, err := ask.MarshalVT()
 	if err != nil {
 		return err
 	}
-	a, err := c.askBounded(ctx, http.MethodPost, url, path, http.Header{"Content-Type": {contentTypeProto}}, body, maxLeaseAnswer)
+	a, err := c.askBounded(ctx, http.MethodPost, url, path, http.Header{"Content-Type": {contentTypeProto}}, body, most)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -66,7 +68,7 @@ func TestLeasesAtTheLeader(t *testing.T) {
 
 func TestLeaseRefusals(t *testing.T) {
 	url, _ := manage(t, lessor())
-	for _, path := range []string{"/leases", "/leases/internal"} {
+	for _, path := range []string{"/leases", "/leases/internal", "/leases/batch"} {
 		for _, c := range []struct {
 			method, body string
 			status       int
@@ -88,4 +90,42 @@ func TestLeaseRefusals(t *testing.T) {
 		}
 	}
 	http.DefaultTransport.(*http.Transport).CloseIdleConnections()
+}
+
+func TestRenewLeases_ReturnsATTLForEachLease(t *testing.T) {
+	url, c := manage(t, Management{RenewLeases: func(_ context.Context, ids []int64) ([]int64, error) {
+		if len(ids) == 1 {
+			return nil, errs.NotPrimaryLessor
+		}
+		return ids, nil
+	}})
+	longest := slices.Repeat([]int64{-1}, MaxRenewals)
+	for _, ids := range [][]int64{{7, 0, 7, 3}, longest} {
+		ttls, err := c.RenewLeases(t.Context(), url, ids)
+		require.NoError(t, err)
+		require.Equal(t, ids, ttls)
+	}
+	_, err := c.RenewLeases(t.Context(), url, append(longest, 1))
+	require.ErrorContains(t, err, "413: too many leases")
+	_, err = c.RenewLeases(t.Context(), url, []int64{1})
+	require.ErrorContains(t, err, "400: not a primary lessor")
+}
+
+func TestRenewLeases_AcceptsALeaderWithoutTheEndpoint(t *testing.T) {
+	s := httptest.NewServer(http.NotFoundHandler())
+	defer s.Close()
+	ttls, err := NewClient(ClientConfig{}).RenewLeases(t.Context(), s.URL, []int64{1, 2})
+	require.NoError(t, err)
+	require.Equal(t, []int64{0, 0}, ttls)
+}
+
+func TestRenewLeases_RejectsAWrongAnswer(t *testing.T) {
+	for leases, want := range map[int]string{0: "other leases", 1: "other leases", 2: "other leases", maxAsk: errTooLong.Error()} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			answerOfLease(w, &leaseBatch{Checkpoints: slices.Repeat([]*etcdserverpb.LeaseCheckpoint{{ID: 2}}, leases)}, nil)
+		}))
+		t.Cleanup(s.Close)
+		_, err := NewClient(ClientConfig{}).RenewLeases(t.Context(), s.URL, []int64{1})
+		require.ErrorContains(t, err, want)
+	}
 }

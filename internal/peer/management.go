@@ -74,6 +74,8 @@ type Management struct {
 	// text (leaseTexts).
 	RenewLease      func(ctx context.Context, id int64) (ttl int64, err error)
 	LeaseTimeToLive func(ctx context.Context, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error)
+	// RenewLeases renews leases at the leader and returns a TTL for each; see Client.RenewLeases.
+	RenewLeases func(ctx context.Context, ids []int64) (ttls []int64, err error)
 	// State returns a copy of the state of this member for the requesting member (from), or
 	// ErrNotCorrupt. The caller closes the content.
 	State func(ctx context.Context, from uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error)
@@ -84,8 +86,7 @@ type Management struct {
 // maxAsk bounds the body of a request.
 const maxAsk = 64 << 10
 
-// Handler serves /members and the paths below it, /leases, /leases/internal, /downgrade/enabled and
-// /version.
+// Handler serves /members, /leases, the paths below them, /downgrade/enabled and /version.
 func (m Management) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch p := r.URL.Path; {
@@ -99,6 +100,8 @@ func (m Management) Handler() http.Handler {
 			m.serveState(w, r)
 		case p == pathLeases:
 			m.serveRenew(w, r)
+		case p == pathLeasesBatch:
+			m.serveRenewBatch(w, r)
 		case p == pathLeasesInternal:
 			m.serveTimeToLive(w, r)
 		case p == "/downgrade/enabled":
