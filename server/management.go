@@ -26,6 +26,7 @@ func (p *peers) handler() http.Handler {
 		HashKV:           p.serveHash,
 		DowngradeEnabled: p.serveDowngrade,
 		RenewLease:       p.serveRenew,
+		RenewLeases:      p.serveRenewBatch,
 		LeaseTimeToLive:  p.serveTimeToLive,
 		State:            p.serveState,
 		Versions: func() peer.Versions {
@@ -112,6 +113,14 @@ func (p *peers) serveRenew(ctx context.Context, id int64) (int64, error) {
 		return 0, err
 	}
 	return s.RenewHere(ctx, id)
+}
+
+func (p *peers) serveRenewBatch(ctx context.Context, ids []int64) ([]int64, error) {
+	s, err := p.m.services(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s.RenewBatchHere(ctx, ids)
 }
 
 func (p *peers) serveTimeToLive(ctx context.Context, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error) {

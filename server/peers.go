@@ -212,6 +212,15 @@ func (p *peers) renew(ctx context.Context, urls []string, id int64) (ttl int64, 
 	return ttl, err
 }
 
+// renewBatch asks a member at one of its URLs to renew several leases.
+func (p *peers) renewBatch(ctx context.Context, urls []string, ids []int64) (ttls []int64, err error) {
+	err = p.ask(ctx, urls, func(ctx context.Context, url string) error {
+		ttls, err = p.client.RenewLeases(ctx, url, ids)
+		return err
+	})
+	return ttls, err
+}
+
 // timeToLive asks a member at one of its URLs for the remaining time of a lease.
 func (p *peers) timeToLive(ctx context.Context, urls []string, id int64, keys bool) (res *etcdserverpb.LeaseTimeToLiveResponse, err error) {
 	err = p.ask(ctx, urls, func(ctx context.Context, url string) error {

@@ -28,6 +28,8 @@ type Config struct {
 	// answer; after any other error the call is retried.
 	Renew      func(ctx context.Context, urls []string, id int64) (ttl int64, err error)
 	TimeToLive func(ctx context.Context, urls []string, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error)
+	// RenewBatch calls RenewBatchHere at the leader. If the leader does not support that, all TTLs are 0.
+	RenewBatch func(ctx context.Context, urls []string, ids []int64) (ttls []int64, err error)
 	// Stop is closed when the member stops.
 	Stop <-chan struct{}
 }

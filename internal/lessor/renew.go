@@ -74,30 +74,48 @@ type Renewal struct {
 	mark    uint32
 }
 
-// maxForwarded limits how many renewals of one RenewEach call wait concurrently, for the leader or for the disk.
+// maxForwarded limits how many renewals of one renewSingly call wait concurrently, for the leader or for the disk.
 const maxForwarded = 16
 
 // RenewEach renews leases, here or at the leader, and calls answer for each of them, one at a time. A lease that
 // does not exist gets a TTL of 0. Renewals that must wait for the disk or the leader are answered after those that
 // are complete. Clients count the TTL from the answer, so a delayed answer would make them overestimate the time
-// left. The first error ends the renewals that still wait.
+// left. The first error ends the renewals that still wait. The caller passes at most lease.MostCheckpoints leases.
 func (l *Lessor) RenewEach(ctx context.Context, all []Renewal, answer func(*Renewal) error) error {
-	leads, err := l.renewAtOnce(ctx, all)
-	if err != nil {
-		return err
-	}
-	var waiting []*Renewal
-	for i := range all {
-		if r := &all[i]; !leads || r.outcome != lease.Renewed {
-			waiting = append(waiting, r)
-		} else if err := answer(r); err != nil {
+	for len(all) > 0 {
+		err := l.renewBatch(ctx, all)
+		if errors.Is(err, errs.NotPrimaryLessor) {
+			if len(all) == 1 {
+				return l.renewSingly(ctx, all, answer)
+			}
+			err = l.forwardBatch(ctx, all)
+		}
+		if err != nil {
 			return err
 		}
+		var waiting []Renewal
+		for i := range all {
+			if r := &all[i]; r.TTL <= 0 {
+				waiting = append(waiting, *r)
+			} else if err := answer(r); err != nil {
+				return err
+			}
+		}
+		if len(waiting) == len(all) {
+			return l.renewSingly(ctx, all, answer)
+		}
+		all = waiting // many of them may need a second checkpoint
 	}
+	return nil
+}
+
+// renewSingly is RenewEach with one call of Renew for each lease.
+func (l *Lessor) renewSingly(ctx context.Context, all []Renewal, answer func(*Renewal) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxForwarded)
 	var answering sync.Mutex
-	for _, r := range waiting {
+	for i := range all {
+		r := &all[i]
 		group.Go(func() (err error) {
 			if r.TTL, err = l.Renew(ctx, r.ID); err != nil && !errors.Is(err, errs.LeaseNotFound) {
 				return err
@@ -108,6 +126,56 @@ func (l *Lessor) RenewEach(ctx context.Context, all []Renewal, answer func(*Rene
 		})
 	}
 	return group.Wait()
+}
+
+// forwardBatch runs renewBatch at the leader.
+func (l *Lessor) forwardBatch(ctx context.Context, all []Renewal) error {
+	ids := make([]int64, len(all))
+	for i := range all {
+		ids[i] = all[i].ID
+	}
+	return l.c.Proposer.AtLeader(ctx, func(ctx context.Context) error {
+		return l.renewBatch(ctx, all)
+	}, func(ctx context.Context, urls []string) error {
+		ttls, err := l.c.RenewBatch(ctx, urls, ids)
+		for i, ttl := range ttls {
+			all[i].TTL = ttl
+		}
+		return err
+	})
+}
+
+// RenewBatchHere renews leases with at most one checkpoint, and returns a TTL for each. If this member does not lead, it
+// returns errs.NotPrimaryLessor. A lease that would delay the others gets a TTL of 0, and the caller must renew it again.
+// Such a lease is unknown, has expired, or needs another checkpoint or a confirmation of the leadership.
+func (l *Lessor) RenewBatchHere(ctx context.Context, ids []int64) ([]int64, error) {
+	all := make([]Renewal, len(ids))
+	for i, id := range ids {
+		all[i].ID = id
+	}
+	if err := l.renewBatch(ctx, all); err != nil {
+		return nil, err
+	}
+	ttls := make([]int64, len(all))
+	for i := range all {
+		ttls[i] = all[i].TTL
+	}
+	return ttls, nil
+}
+
+// renewBatch is like RenewBatchHere, but sets the TTLs in place.
+func (l *Lessor) renewBatch(ctx context.Context, all []Renewal) error {
+	if leads, err := l.renewAtOnce(ctx, all); err != nil {
+		return err
+	} else if !leads {
+		return errs.NotPrimaryLessor
+	}
+	for i := range all {
+		if all[i].outcome != lease.Renewed {
+			all[i].TTL = 0
+		}
+	}
+	return nil
 }
 
 // renewAtOnce renews leases and reports whether this member has led in the same term throughout.

@@ -17,6 +17,11 @@ func (s *Service) RenewHere(ctx context.Context, id int64) (int64, error) {
 	return s.lessor.RenewHere(ctx, id)
 }
 
+// RenewBatchHere renews several leases if this member leads; see lessor.Lessor.
+func (s *Service) RenewBatchHere(ctx context.Context, ids []int64) ([]int64, error) {
+	return s.lessor.RenewBatchHere(ctx, ids)
+}
+
 // TimeToLiveHere returns the remaining TTL of a lease if this member leads; see lessor.Lessor.
 func (s *Service) TimeToLiveHere(ctx context.Context, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error) {
 	return s.lessor.TimeToLiveHere(ctx, id, keys)

@@ -94,6 +94,8 @@ type Peers struct {
 	// errs.LeaseNotFound is a valid answer; after other errors the caller may try again.
 	Renew      func(ctx context.Context, urls []string, id int64) (ttl int64, err error)
 	TimeToLive func(ctx context.Context, urls []string, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error)
+	// RenewBatch calls RenewBatchHere at the leader. If the leader does not support that, all TTLs are 0.
+	RenewBatch func(ctx context.Context, urls []string, ids []int64) (ttls []int64, err error)
 }
 
 // Service serves the methods of all gRPC services. Close stops its workers.
@@ -140,7 +142,7 @@ func New(c Config) *Service {
 	s.proposer = proposer.New(proposer.Config{Replica: c.Replica, View: c.Machine.View, FirstID: c.FirstID, RequestTimeout: c.RequestTimeout, Stop: s.stop})
 	s.lessor = lessor.New(lessor.Config{
 		Clock: c.Leases, Proposer: s.proposer, Replica: c.Replica, Heartbeat: c.Heartbeat, View: c.Machine.View, Mixed: c.Peers.Mixed,
-		Renew: c.Peers.Renew, TimeToLive: c.Peers.TimeToLive, Stop: s.stop,
+		Renew: c.Peers.Renew, RenewBatch: c.Peers.RenewBatch, TimeToLive: c.Peers.TimeToLive, Stop: s.stop,
 	})
 	s.access = access.New(access.Config{
 		View: c.Machine.View, Replica: c.Replica, Proposer: s.proposer, Users: c.Users, ClientCertAuth: c.ClientCertAuth, Audit: c.Audit, Now: c.Now,
