@@ -206,6 +206,9 @@ func (s *Stream) tell(f *finding, next int64) {
 			left = s.living(left)
 		}
 	}
+	h.mu.Lock()
+	s.overtaking = 0
+	h.mu.Unlock()
 }
 
 // withinReach cancels a watcher of the batch if it does not allow fragments and its events exceed Hub.largest

@@ -217,7 +217,7 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 				h.mu.Lock()
 				h.offered = 0
 			}
-			if !s.closed && !h.deliverLocked(s, to) {
+			if !s.closed && (s.starvingLocked() || !h.deliverLocked(s, to)) {
 				s.lagLocked()
 			}
 		}
@@ -362,6 +362,7 @@ func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 			return false
 		}
 		h.offered += len(out)
+		s.overtaking += len(out)
 		for _, w := range s.touched[first:end] {
 			if w.live {
 				w.next, w.told = to+1, true

@@ -105,3 +105,45 @@ func TestStep_OnlyTheWatchersOfALargeBatchLag(t *testing.T) {
 	r.settle()
 	require.ElementsMatch(t, []string{"0@2 a=1@2", "1@2 a=1@2", "2@2 b=2@2"}, hear(s))
 }
+
+// The client reads as fast as events arrive, so its sink stays more than half full.
+func TestStep_LeavesRoomForALaggingWatcher(t *testing.T) {
+	const size = 20 << 10
+	r := newRig(t)
+	s, stream := r.client(12 * size)
+	stream.Create(key("busy"))
+	stream.Create(key("large"))
+	hear(s)
+	put := func(k string, size int) {
+		r.put(k, strings.Repeat("v", size))
+		r.commit()
+		r.settle()
+	}
+	for range 9 {
+		put("busy", size)
+	}
+	put("large", liveBytes)
+	for bytes := 0; s.read().WatchId != 1; bytes += size {
+		require.Less(t, bytes, 2*mostOvertaking)
+		put("busy", size)
+	}
+}
+
+func TestStep_WatcherStaysLiveBesideAReplay(t *testing.T) {
+	const versions = 2 * mostOvertaking / sliceBytes
+	r, value := newRig(t), strings.Repeat("v", sliceBytes)
+	for range versions + 1 {
+		r.put("old", value)
+	}
+	r.commit()
+	_, stream := r.client(1 << 30)
+	stream.Create(Request{Key: []byte("old"), Start: 1})
+	stream.Create(key("busy"))
+	for range versions {
+		r.put("busy", value)
+		r.commit()
+		r.hub.Step()
+		require.Equal(t, 1, r.hub.Stats().Slow)
+		r.hub.Next()
+	}
+}

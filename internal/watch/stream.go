@@ -46,6 +46,8 @@ type Stream struct {
 	lagging []*watcher // watchers that lag; some may be dead
 	left    int        // about how many of them are dead
 	behind  bool       // the stream is in the backlog, in CatchUp, or waits for room
+	// overtaking counts the bytes for live watchers since the lagging ones have last got a whole slice.
+	overtaking int
 
 	asked     bool          // the client waits for a progress response
 	askedAt   int64         // the revision that the next progress response must reach
@@ -344,10 +346,17 @@ func (s *Stream) dropBackLocked(w *watcher) {
 	}
 }
 
+// mostOvertaking limits Stream.overtaking.
+const mostOvertaking = 1 << 20
+
+// starvingLocked reports whether the live watchers must leave the sink to the lagging ones. A slice needs more room
+// than a live response, so it might never get any from a client that just keeps up.
+func (s *Stream) starvingLocked() bool { return s.behind && s.overtaking > mostOvertaking }
+
 // scheduleLocked puts the stream into the backlog if watchers lag.
 func (s *Stream) scheduleLocked() {
 	if !s.closed && !s.behind && len(s.lagging) > 0 {
-		s.behind = true
+		s.behind, s.overtaking = true, 0
 		s.h.lagging.push(s)
 	}
 }
