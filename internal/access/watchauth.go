@@ -90,7 +90,7 @@ func (st *WatchAuth) subjectLocked(users *auth.View) (auth.Subject, error) {
 
 // recheck ends the watchers that a new auth state does not allow. A deleted user loses its
 // watchers, even if a new one has the same name. The check is cheap if there are no watchers or
-// if the user's roles are unchanged.
+// if the user has lost no role and no permission.
 func (st *WatchAuth) recheck(users *auth.View) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -104,11 +104,11 @@ func (st *WatchAuth) recheckLocked(users *auth.View) {
 	by, err := auth.Subject{User: st.user, Revision: users.Revision}, error(nil)
 	if u, ok := users.User(st.user); ok && u.Made <= st.seen {
 		st.seen = users.Revision
-		now := users.Rights(st.user)
-		if st.permissions != nil && st.permissions.Equal(now) {
+		before := st.permissions
+		st.permissions = users.Rights(st.user)
+		if st.permissions == before || st.permissions.Extends(before) {
 			return
 		}
-		st.permissions = now
 	} else if st.user != "" {
 		err = errs.PermissionDenied
 	}

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 	"sync"
@@ -98,6 +99,28 @@ func (r *Rights) Equal(o *Rights) bool {
 	}
 	return r.root == o.root && slices.Equal(r.roles, o.roles)
 }
+
+// Extends reports whether r differs from old only by added roles and added ranges, if at all. Then r allows everything
+// that old does. The time does not depend on the number of permissions. If either is nil, the result is false.
+func (r *Rights) Extends(old *Rights) bool {
+	if r == nil || old == nil || old.root && !r.root {
+		return false
+	}
+	missing := old.roles
+	for _, role := range r.roles {
+		if len(missing) > 0 && role.extends(missing[0]) {
+			missing = missing[1:]
+		}
+	}
+	return len(missing) == 0
+}
+
+// extends reports whether r is old, or a later version that has only got new ranges.
+func (r *Role) extends(old *Role) bool {
+	return r.origin() == old.origin() && len(r.Permissions) >= len(old.Permissions)
+}
+
+func (r *Role) origin() *Role { return cmp.Or(r.base, r) }
 
 // May checks up to fewRoles roles one by one, in up to fewSteps steps. Beyond either limit it
 // computes their union.

@@ -240,8 +240,12 @@ func (s *State) GrantPermission(b *store.Batch, name string, p *authpb.Permissio
 	}
 	// Copy the range, because the memory of the request is reused.
 	given := &authpb.Permission{PermType: p.PermType, Key: bytes.Clone(p.Key), RangeEnd: bytes.Clone(p.RangeEnd)}
-	i, _ := old.find(p.Key, p.RangeEnd)
-	s.setRole(b, &Role{Name: old.Name, Permissions: slices.Insert(old.without(p.Key, p.RangeEnd), i, given)})
+	i, replaces := old.find(p.Key, p.RangeEnd)
+	role := &Role{Name: old.Name, Permissions: slices.Insert(old.without(p.Key, p.RangeEnd), i, given)}
+	if !replaces {
+		role.base = old.origin()
+	}
+	s.setRole(b, role)
 	s.changed(b)
 	return nil
 }

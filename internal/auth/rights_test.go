@@ -1,0 +1,69 @@
+package auth
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/authpb"
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/store"
+)
+
+// Any two Rights of a random history are compared, in both orders.
+func TestExtends_HoldsAfterAdditionsAndNeverAfterALoss(t *testing.T) {
+	st, err := store.Open(store.Options{FS: vfs.NewMem(), Dir: "store"})
+	require.NoError(t, err)
+	defer st.Close()
+	s, err := Load(st)
+	require.NoError(t, err)
+	b := st.NewBatch()
+	defer b.Discard()
+	require.NoError(t, s.AddUser(b, &etcdserverpb.AuthUserAddRequest{Name: "u", HashedPassword: "aGFzaA=="}))
+
+	const keys = "abcde"
+	dice := rand.New(rand.NewPCG(1, 2))
+	history := []*Rights{s.View().Rights("u")}
+	for range 1500 {
+		name, key := []string{"p", "q", Root}[dice.IntN(3)], []byte{keys[dice.IntN(len(keys))]}
+		adds := false
+		switch n := dice.IntN(20); { // a refused change leaves the state as it is
+		case n < 3:
+			adds = s.AddRole(b, name) == nil
+		case n < 6:
+			adds = s.GrantRole(b, "u", name) == nil
+		case n < 7:
+			_ = s.DeleteRole(b, name)
+		case n < 9:
+			_ = s.RevokeRole(b, "u", name)
+		case n < 12:
+			_ = s.RevokePermission(b, name, key, nil)
+		default:
+			if role, ok := s.roles.Get(name); ok {
+				_, replaces := role.find(key, nil)
+				adds = !replaces
+				require.NoError(t, s.GrantPermission(b, name, &authpb.Permission{PermType: authpb.Permission_Type(dice.IntN(3)), Key: key}))
+			}
+		}
+		now := s.View().Rights("u")
+		require.True(t, !adds || now.Extends(history[len(history)-1]))
+		history = append(history, now)
+	}
+	for i, old := range history {
+		require.False(t, old.Extends(nil))
+		for j, now := range history {
+			if !now.Extends(old) {
+				continue
+			}
+			for right := range rights {
+				for _, k := range []byte(keys) {
+					if old.May(right, []byte{k}, nil) && !now.May(right, []byte{k}, nil) {
+						t.Fatalf("state %d extends state %d, but lacks right %d for key %c", j, i, right, k)
+					}
+				}
+			}
+		}
+	}
+}
