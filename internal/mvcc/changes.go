@@ -32,6 +32,7 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 		return 0, errs.Compacted
 	}
 	var c Change
+	var tombstone []byte
 	for more := true; records.Next(); {
 		r := records.Revision()
 		if r.Main > c.Revision.Main && (!more || bytes <= 0) {
@@ -46,7 +47,10 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 			bytes -= len(key)
 			continue
 		}
-		if c.Record, err = records.Value(); err != nil {
+		if c.Tombstone { // its record has only the key
+			tombstone = appendKeyValue(tombstone[:0], c.key, 0, 0, 0, "", 0)
+			c.Record = tombstone
+		} else if c.Record, err = records.Value(); err != nil {
 			return 0, fmt.Errorf("mvcc: change %v: %w", r, err)
 		}
 		bytes -= len(c.Record)

@@ -207,6 +207,8 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 	b.reset(h.mu.batches)
 	defer b.release() // the events keep all changes in memory, and without watchers no next batch comes
 	waiting := 0      // index of the first stream that was not flushed yet
+	// These watchers would lag anyway, after they have used up the limits of the batch.
+	h.deferLocked(changes, liveBytes)
 	if h.collectLocked(changes) && h.completeLocked() {
 		for i, s := range b.streams {
 			if h.offered >= flushBytes {
@@ -222,20 +224,31 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 			}
 		}
 	} else {
-		h.deferLocked(changes)
+		h.deferLocked(changes, 0)
 	}
 	h.arriveLocked(to)
 	h.finishLocked(b.streams[waiting:])
 }
 
-// deferLocked makes the watchers of the changed keys lag, so that they read the changes from the store. The others stay live.
-func (h *Hub) deferLocked(changes []mvcc.Change) {
-	seen := map[*group]bool{}
+// deferLocked makes watchers lag if the records of their keys among the changes have more than most bytes. They read
+// the changes from the store, and the others stay live.
+func (h *Hub) deferLocked(changes []mvcc.Change, most int) {
+	total := 0
+	for i := range changes {
+		total += len(changes[i].Record)
+	}
+	if total <= most {
+		return
+	}
+	bytes := map[*group]int{}
 	for i := range changes {
 		h.groups = h.mu.index.groups(h.groups[:0], changes[i].Key())
 		for _, g := range h.groups {
-			if !seen[g] {
-				seen[g] = true
+			if g.deferred == h.batch.number {
+				continue
+			}
+			if bytes[g] += len(changes[i].Record); bytes[g] > most {
+				g.deferred = h.batch.number
 				h.eachLocked(&g.watchers, func(w *watcher) {
 					w.stream.dropBackLocked(w)
 					w.stream.scheduleLocked()
@@ -294,8 +307,11 @@ func (h *Hub) collectLocked(changes []mvcc.Change) bool {
 		known = false
 		h.groups = h.mu.index.groups(h.groups[:0], c.Key())
 		for _, g := range h.groups {
-			h.eachLocked(&g.watchers, visit)
+			if g.deferred != b.number {
+				h.eachLocked(&g.watchers, visit)
+			}
 		}
+		h.visitedLocked()
 		if len(b.matches) > h.matches {
 			return false
 		}

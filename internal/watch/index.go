@@ -1,7 +1,10 @@
 package watch
 
 // group has the watchers of one key, or of one range.
-type group struct{ watchers []*watcher }
+type group struct {
+	watchers []*watcher
+	deferred uint64 // the last batch of Step that made all of them lag
+}
 
 // index finds the watchers of a key.
 type index struct {

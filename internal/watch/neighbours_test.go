@@ -77,7 +77,7 @@ func TestStep_OnlyTheWatcherOfALargeValueLags(t *testing.T) {
 	}
 	hear(s)
 	r.update.Put([]byte("a"), []byte("1"), 0)
-	r.update.Put([]byte("large"), make([]byte, liveBytes), 0)
+	r.update.Put([]byte("large"), make([]byte, liveBytes-20), 0) // only its event exceeds the limit
 	r.put("b", "2")
 	r.commit()
 	r.hub.Step()
@@ -104,6 +104,23 @@ func TestStep_OnlyTheWatchersOfALargeBatchLag(t *testing.T) {
 	require.Equal(t, 3, r.hub.Stats().Slow)
 	r.settle()
 	require.ElementsMatch(t, []string{"0@2 a=1@2", "1@2 a=1@2", "2@2 b=2@2"}, hear(s))
+}
+
+func TestStep_SmallWatcherOfALargeRevisionStaysLive(t *testing.T) {
+	r := newRig(t)
+	r.hub.matches = 3
+	_, all := r.client(1 << 30)
+	all.Create(Request{End: []byte{0}})
+	s, one := r.client(1000)
+	one.Create(key("k"))
+	for i := range 4 {
+		r.update.Put(fmt.Append(nil, i), make([]byte, liveBytes/4), 0)
+	}
+	r.put("k", "v")
+	r.commit()
+	r.hub.Step()
+	require.Equal(t, []string{"0@1 created", "0@2 k=v@2"}, hear(s))
+	require.Equal(t, 1, r.hub.Stats().Slow)
 }
 
 // The client reads as fast as events arrive, so its sink stays more than half full.
