@@ -441,7 +441,7 @@ func TestRenewal_KeepsItsLeaseUntilTheLeadershipIsConfirmed(t *testing.T) {
 	require.Empty(t, k.Look(8*time.Second, func(int64) int { return 0 }).Revoke)
 }
 
-// The renewal of an ended lease waits for its revocation, and the later renewals of its stream wait, too.
+// The renewal of an ended lease waits for its revocation.
 func TestRenew_MakesAnEndedLeaseTheNextToBeRevoked(t *testing.T) {
 	k := promoted(Pace{Revokes: 1}, Lease{1, 2, 0}, Lease{2, 3, 0}, Lease{3, 4, 0})
 	renewAndLook := func() []int64 {

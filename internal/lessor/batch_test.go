@@ -22,7 +22,7 @@ func (m *leader) follow(id uint64) {
 
 // renewThree renews the leases 1 to 3, and returns the TTLs that were answered for each.
 func (m *leader) renewThree() (ttls [3][]int64) {
-	require.NoError(m.t, m.RenewEach(m.t.Context(), []Renewal{{ID: 1}, {ID: 2}, {ID: 3}}, func(r *Renewal) error {
+	require.NoError(m.t, m.renewEach(m.t.Context(), []Renewal{{ID: 1}, {ID: 2}, {ID: 3}}, func(r *Renewal) error {
 		ttls[r.ID-1] = append(ttls[r.ID-1], r.TTL)
 		return nil
 	}))
@@ -36,7 +36,7 @@ func TestRenewEach_ForwardsBatches(t *testing.T) {
 		want    [3][]int64
 	}{
 		"all renewed":       {[][]int64{{10, 20, 30}}, [3][]int64{{10}, {20}, {30}}},
-		"one left":          {[][]int64{{10, 0, 30}}, [3][]int64{{10}, {99}, {30}}},
+		"one left":          {[][]int64{{10, 0, 30}, {0}}, [3][]int64{{10}, {99}, {30}}},
 		"second checkpoint": {[][]int64{{0, 20, 0}, {10, 30}}, [3][]int64{{10}, {20}, {30}}},
 		"not supported":     {[][]int64{{0, 0, 0}}, [3][]int64{{99}, {99}, {0}}},
 		"retry":             {[][]int64{nil, {10, 20, 30}}, [3][]int64{{10}, {20}, {30}}},

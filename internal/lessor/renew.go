@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -72,60 +69,6 @@ type Renewal struct {
 	ID, TTL int64
 	outcome lease.Renewal
 	mark    uint32
-}
-
-// maxForwarded limits how many renewals of one renewSingly call wait concurrently, for the leader or for the disk.
-const maxForwarded = 16
-
-// RenewEach renews leases, here or at the leader, and calls answer for each of them, one at a time. A lease that
-// does not exist gets a TTL of 0. Renewals that must wait for the disk or the leader are answered after those that
-// are complete. Clients count the TTL from the answer, so a delayed answer would make them overestimate the time
-// left. The first error ends the renewals that still wait. The caller passes at most lease.MostCheckpoints leases.
-func (l *Lessor) RenewEach(ctx context.Context, all []Renewal, answer func(*Renewal) error) error {
-	for len(all) > 0 {
-		err := l.renewBatch(ctx, all)
-		if errors.Is(err, errs.NotPrimaryLessor) {
-			if len(all) == 1 {
-				return l.renewSingly(ctx, all, answer)
-			}
-			err = l.forwardBatch(ctx, all)
-		}
-		if err != nil {
-			return err
-		}
-		var waiting []Renewal
-		for i := range all {
-			if r := &all[i]; r.TTL <= 0 {
-				waiting = append(waiting, *r)
-			} else if err := answer(r); err != nil {
-				return err
-			}
-		}
-		if len(waiting) == len(all) {
-			return l.renewSingly(ctx, all, answer)
-		}
-		all = waiting // many of them may need a second checkpoint
-	}
-	return nil
-}
-
-// renewSingly is RenewEach with one call of Renew for each lease.
-func (l *Lessor) renewSingly(ctx context.Context, all []Renewal, answer func(*Renewal) error) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(maxForwarded)
-	var answering sync.Mutex
-	for i := range all {
-		r := &all[i]
-		group.Go(func() (err error) {
-			if r.TTL, err = l.Renew(ctx, r.ID); err != nil && !errors.Is(err, errs.LeaseNotFound) {
-				return err
-			}
-			answering.Lock()
-			defer answering.Unlock()
-			return answer(r)
-		})
-	}
-	return group.Wait()
 }
 
 // forwardBatch runs renewBatch at the leader.

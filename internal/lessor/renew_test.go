@@ -162,7 +162,7 @@ func TestRenewEach_CountsFromTheAnswer(t *testing.T) {
 	m.disk.Lock()
 	renewed, ttls, lefts := make(chan error, 1), map[int64]int64{}, map[int64]time.Duration{}
 	go func() {
-		renewed <- m.RenewEach(context.Background(), []Renewal{{ID: 2}, {ID: 1}, {ID: 3}}, func(r *Renewal) error {
+		renewed <- m.renewEach(context.Background(), []Renewal{{ID: 2}, {ID: 1}, {ID: 3}}, func(r *Renewal) error {
 			ttls[r.ID], lefts[r.ID] = r.TTL, m.left(r.ID)
 			return nil
 		})
@@ -186,7 +186,7 @@ func TestRenewEach_AnswersBesideAnExpiredLease(t *testing.T) {
 	m.pass(time.Second)
 	answered, renewed := make(chan int64, 2), make(chan error, 1)
 	go func() {
-		renewed <- m.RenewEach(context.Background(), []Renewal{{ID: 1}, {ID: 2}}, func(r *Renewal) error {
+		renewed <- m.renewEach(context.Background(), []Renewal{{ID: 1}, {ID: 2}}, func(r *Renewal) error {
 			answered <- r.ID
 			return nil
 		})
@@ -206,7 +206,7 @@ func TestRenewEach_EndsWithTheFirstError(t *testing.T) {
 	lost := errors.New("the stream is lost")
 	renewed := make(chan error, 1)
 	go func() {
-		renewed <- m.RenewEach(context.Background(), []Renewal{{ID: 1}, {ID: 3}}, func(*Renewal) error { return lost })
+		renewed <- m.renewEach(context.Background(), []Renewal{{ID: 1}, {ID: 3}}, func(*Renewal) error { return lost })
 	}()
 	select {
 	case err := <-renewed:

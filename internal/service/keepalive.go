@@ -114,11 +114,12 @@ func (s *Service) leaseKeepAlive(ctx context.Context, stream *rpc.Stream) error 
 	if err := s.keepAlives.add(one); err != nil {
 		return toStatus(err)
 	}
-	err := s.serveKeepAlive(ctx, stream)
+	renewals := s.lessor.NewStream(ctx, stream.StopRecv)
+	err := renewals.Close(s.serveKeepAlive(ctx, stream, renewals))
 	if why := s.keepAlives.remove(one); why != nil {
-		err = toStatus(why)
+		err = why
 	}
-	return err
+	return toStatus(err)
 }
 
 // mostAtOnce limits the renewals of a stream that are processed together.
@@ -126,7 +127,7 @@ const mostAtOnce = lease.MostCheckpoints
 
 // serveKeepAlive renews leases. It processes the requests that have already arrived together, up to
 // mostAtOnce. For a lease that does not exist it answers with a TTL of 0, and the stream goes on.
-func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream) error {
+func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream, renewals *lessor.Stream) error {
 	var all []lessor.Renewal
 	for {
 		all = all[:0]
@@ -149,11 +150,11 @@ func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream) error 
 			}
 		}
 		if err := s.mayRenew(ctx, stream, all); err != nil {
-			return toStatus(err)
+			return err
 		}
 		reply := keepAliveReply{header: s.header(s.c.Machine.View().Keys.Revision)}
-		err := s.lessor.RenewEach(ctx, all, func(r *lessor.Renewal) error {
-			reply.id, reply.ttl = r.ID, r.TTL
+		err := renewals.RenewEach(all, func(id, ttl int64) error {
+			reply.id, reply.ttl = id, ttl
 			err := stream.Send(&reply)
 			if err != nil {
 				noteFailed(&s.counts.keepAliveSend, err)
@@ -161,7 +162,7 @@ func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream) error 
 			return err
 		})
 		if err != nil {
-			return toStatus(err)
+			return err
 		}
 	}
 }

@@ -1,0 +1,150 @@
+package lessor
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/errs"
+)
+
+// renewEach renews leases on a stream of their own, and waits for all answers.
+func (m *leader) renewEach(ctx context.Context, all []Renewal, answer func(*Renewal) error) error {
+	s := m.NewStream(ctx, func() {})
+	return s.Close(s.RenewEach(all, func(id, ttl int64) error { return answer(&Renewal{ID: id, TTL: ttl}) }))
+}
+
+// recorded is a Stream that records its answers. It needs a bubble of synctest.
+type recorded struct {
+	*Stream
+	t       *testing.T
+	ttls    map[int64][]int64
+	stopped bool
+}
+
+func (m *leader) record() *recorded {
+	s := &recorded{t: m.t, ttls: map[int64][]int64{}}
+	s.Stream = m.NewStream(m.t.Context(), func() { s.stopped = true })
+	return s
+}
+
+func (s *recorded) answer(id, ttl int64) error {
+	s.ttls[id] = append(s.ttls[id], ttl)
+	return nil
+}
+
+func (s *recorded) renew(id int64) {
+	require.NoError(s.t, s.RenewEach([]Renewal{{ID: id}}, s.answer))
+	synctest.Wait()
+}
+
+// atFollower returns a stream at a follower. Batches renew the leases in healthy. A single renewal blocks until it
+// receives its error from results; nil gives a TTL of 99.
+func atFollower(t *testing.T) (s *recorded, healthy map[int64]int64, results chan error) {
+	m := lead(t, 2)
+	m.follow(2)
+	healthy, results = map[int64]int64{}, make(chan error)
+	m.c.RenewBatch = func(_ context.Context, _ []string, ids []int64) (ttls []int64, _ error) {
+		for _, id := range ids {
+			ttls = append(ttls, healthy[id])
+		}
+		return ttls, nil
+	}
+	m.c.Renew = func(ctx context.Context, _ []string, _ int64) (int64, error) {
+		select {
+		case err := <-results:
+			if err != nil {
+				return 0, err
+			}
+			return 99, nil
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	}
+	return m.record(), healthy, results
+}
+
+func TestStream_RenewsWhileExpiredLeasesWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := lead(t)
+		for id := range int64(2 * maxWorkers) {
+			m.grant(id+1, 2)
+		}
+		m.grant(100, 60)
+		m.tick()
+		m.now.Add(int64(3 * time.Second))
+		s := m.record()
+		for id := range int64(2 * maxWorkers) {
+			s.renew(id + 1)
+		}
+		s.renew(100)
+		require.Equal(t, map[int64][]int64{100: {60}}, s.ttls)
+		time.AfterFunc(time.Second, func() { m.tick() })
+		require.NoError(t, s.Close(nil))
+		for id := range int64(2 * maxWorkers) {
+			require.Equal(t, []int64{0}, s.ttls[id+1])
+		}
+	})
+}
+
+func TestStream_ForwardsWhileAllWorkersWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, healthy, _ := atFollower(t)
+		healthy[100] = 60
+		for id := range int64(101) {
+			s.renew(id)
+		}
+		require.Equal(t, maxWorkers, s.mu.workers)
+		require.ErrorIs(t, s.Close(errs.Stopped), errs.Stopped)
+		require.Equal(t, map[int64][]int64{100: {60}}, s.ttls)
+	})
+}
+
+// The ID is granted again while the answer for the expired lease is in flight.
+func TestStream_SendsNoStaleAnswer(t *testing.T) {
+	for batch, want := range map[int64][]int64{60: {60, 60}, 0: {0, 99}} {
+		synctest.Test(t, func(t *testing.T) {
+			s, healthy, results := atFollower(t)
+			s.renew(1)
+			healthy[1] = batch
+			s.renew(1)
+			results <- errs.LeaseNotFound
+			close(results)
+			require.NoError(t, s.Close(nil))
+			require.Equal(t, want, s.ttls[1])
+			require.Empty(t, s.slots)
+			require.Empty(t, s.mu.leases)
+		})
+	}
+}
+
+func TestStream_BlocksAtItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, results := atFollower(t)
+		for some := range slices.Chunk(make([]Renewal, maxDeferred), 1000) {
+			require.NoError(t, s.RenewEach(some, s.answer))
+		}
+		done := make(chan error, 1)
+		go func() { done <- s.RenewEach([]Renewal{{}}, s.answer) }()
+		synctest.Wait()
+		require.Empty(t, done)
+		close(results)
+		require.NoError(t, s.Close(<-done))
+		require.Len(t, s.ttls[0], maxDeferred+1)
+	})
+}
+
+func TestStream_ReportsTheErrorOfAWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _ := atFollower(t)
+		s.renew(1)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		require.True(t, s.stopped)
+		require.ErrorIs(t, s.Close(errs.Canceled), errs.Timeout)
+	})
+}
