@@ -12,8 +12,7 @@ type Pace struct {
 	// Extension is added to every lease when a leader takes over, because no client could renew
 	// during the election. It is an election timeout; the default is none.
 	Extension time.Duration
-	// Revokes limits the leases that are being revoked at the same time; each attached key
-	// counts as one more lease. A lease with more keys is revoked alone. The default is 250.
+	// Revokes limits the leases that are being revoked at the same time. The default is 250.
 	Revokes int
 	// Checkpoints limits the leases that are checkpointed in a second. Further checkpoints are
 	// delayed. The default is 5,000.
@@ -53,6 +52,10 @@ const (
 	// place of an election timeout that is shorter.
 	leastDoubt = 500 * time.Millisecond
 
+	// MostRevokedKeys limits the keys of the leases that are being revoked at the same time, because other writes wait
+	// for their deletion. A lease with more keys is revoked alone.
+	MostRevokedKeys = 4000
+
 	// retryRevoke is the pause after a failed revocation.
 	retryRevoke = 500 * time.Millisecond
 
@@ -70,7 +73,8 @@ type Keeper struct {
 	expected uint64                  // the term in which Promote will follow; 0 for none
 	young    map[int64]time.Duration // leases granted since BecomeLeader, and when
 
-	revoking  int           // weight of the leases that are being revoked
+	revoking  int           // number of leases that are being revoked
+	deleting  int           // number of their keys
 	slot      time.Duration // when the next checkpoint may be written
 	confirmed time.Duration // last confirmation of the leadership, or last timely tick
 	proven    time.Duration // last confirmation of the leadership
@@ -83,7 +87,8 @@ type tenure struct {
 	ttl      time.Duration
 	deadline time.Duration // when the lease ends; it never decreases
 	logged   time.Duration // the remaining TTL in the log, as far as known
-	weight   int           // 1 + the number of keys while it is being revoked; else 0
+	keys     int32         // the number of keys, counted when revoking was set
+	revoking bool          // its revocation is pending
 	// short means that the log has, or may soon have, less than the full TTL, so a renewal needs a checkpoint.
 	// writes counts the checkpoints that may have lowered the logged TTL.
 	short   bool
@@ -191,7 +196,7 @@ func (k *Keeper) Apply(changes []Change, now time.Duration) {
 			k.held[c.ID], t.at = t, t.next()
 			heap.Push(&k.queue, t)
 		case c.Kind == Revoked && known:
-			k.revoking -= t.weight
+			k.endRevocation(t)
 			delete(k.held, c.ID)
 			heap.Remove(&k.queue, t.place)
 		case c.Kind == Checkpointed && known:
@@ -223,7 +228,7 @@ func (k *Keeper) applyYoung(changes []Change, now time.Duration) {
 // earlier.
 func (k *Keeper) heard(t *tenure, left time.Duration) {
 	t.logged = left
-	if at := t.next(); at < t.at && t.weight == 0 && !t.slotted {
+	if at := t.next(); at < t.at && !t.revoking && !t.slotted {
 		t.at = at
 		heap.Fix(&k.queue, t.place)
 	}
@@ -255,7 +260,7 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 	switch {
 	case !known:
 		return 0, Unknown, 0
-	case t.weight > 0 || now >= t.deadline:
+	case t.revoking || now >= t.deadline:
 		if t.at <= now { // the caller waits for the revocation, so it passes those of other leases
 			t.at = 0
 			heap.Fix(&k.queue, t.place)
@@ -320,7 +325,7 @@ func (k *Keeper) CheckpointApplied(id int64, mark uint32, now time.Duration) (tt
 // ended. It returns these leases, for checkpoints with the full TTL.
 func (k *Keeper) Reset(now time.Duration) (leases []Lease) {
 	for _, t := range k.queue {
-		if t.short && t.weight == 0 && now < t.deadline {
+		if t.short && !t.revoking && now < t.deadline {
 			t.deadline = max(t.deadline, after(after(now, k.pace.Extension), t.ttl))
 			leases = append(leases, Lease{ID: t.id, TTL: int64(t.ttl / time.Second)})
 		}
@@ -352,7 +357,7 @@ type Due struct {
 }
 
 // Look returns the leases to revoke and to checkpoint, after a bounded amount of work. keys
-// returns the number of keys on a lease; it may stop counting at Pace.Revokes.
+// returns the number of keys on a lease; it may stop counting above MostRevokedKeys.
 //
 // The caller must propose the result before it calls the Keeper again, and only as long as this member leads in Term.
 func (k *Keeper) Look(now time.Duration, keys func(id int64) int) (due Due) {
@@ -362,12 +367,13 @@ func (k *Keeper) Look(now time.Duration, keys func(id int64) int) (due Due) {
 		}
 		switch t := k.queue[0]; {
 		case now >= t.deadline:
-			weight := 1 + keys(t.id)
-			if k.revoking > 0 && k.revoking+weight > k.pace.Revokes {
+			n := keys(t.id)
+			if k.revoking >= k.pace.Revokes || k.revoking > 0 && k.deleting+n > MostRevokedKeys {
 				return due // pending revocations must finish first
 			}
-			k.revoking += weight
-			t.weight, t.at = weight, never
+			k.revoking++
+			k.deleting += n
+			t.revoking, t.keys, t.at = true, int32(n), never
 			due.Revoke = append(due.Revoke, t.id)
 		case t.slotted || now >= t.stale():
 			if len(due.Checkpoint) == MostCheckpoints {
@@ -422,13 +428,22 @@ func (t *tenure) write(to []Lease, now time.Duration) []Lease {
 	return append(to, Lease{ID: t.id, TTL: int64(t.ttl / time.Second), Remaining: left})
 }
 
+// endRevocation removes a lease from the pending revocations, if it is among them.
+func (k *Keeper) endRevocation(t *tenure) {
+	if t.revoking {
+		k.revoking--
+		k.deleting -= int(t.keys)
+		t.revoking = false
+	}
+}
+
 // Retry is called when the revocation of a lease has failed.
 func (k *Keeper) Retry(id int64, now time.Duration) {
 	t, known := k.held[id]
-	if !known || t.weight == 0 {
+	if !known || !t.revoking {
 		return
 	}
-	k.revoking -= t.weight
-	t.weight, t.at = 0, now+retryRevoke
+	k.endRevocation(t)
+	t.at = now + retryRevoke
 	heap.Fix(&k.queue, t.place)
 }

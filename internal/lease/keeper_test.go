@@ -103,20 +103,20 @@ func TestExpiry_BatchesAreLimited(t *testing.T) {
 		case id > 50:
 			return 1
 		case id == 50:
-			return 1000
+			return MostRevokedKeys + 1
 		}
 		return 0
 	}
 	now, looks, revoked := 2*time.Second, 0, map[int64]bool{}
 	for len(revoked) < 901 {
 		due := k.Look(now, keys)
-		weight := 0
+		total := 0
 		for _, id := range due.Revoke {
 			require.False(t, revoked[id])
 			revoked[id] = true
-			weight += 1 + keys(id)
+			total += keys(id)
 		}
-		require.True(t, weight <= 100 || len(due.Revoke) == 1, "%d", weight)
+		require.True(t, total <= MostRevokedKeys || len(due.Revoke) == 1, "%d", total)
 		if len(due.Revoke) == 0 {
 			t.Fatal("no more leases are returned")
 		}
@@ -126,6 +126,23 @@ func TestExpiry_BatchesAreLimited(t *testing.T) {
 	require.Less(t, looks, 25)
 	require.Zero(t, k.Len())
 	require.Zero(t, k.revoking)
+}
+
+func TestExpiry_LimitsLeasesAndKeysSeparately(t *testing.T) {
+	var all []Lease
+	for id := range int64(900) {
+		all = append(all, Lease{id + 1, 2, 0})
+	}
+	for keys, want := range map[int]int{0: 250, 1: 250, 125: 32, 2000: 2, 5000: 1} {
+		k := promoted(Pace{}, all...)
+		look := func() []int64 { return k.Look(time.Minute, func(int64) int { return keys }).Revoke }
+		first := look()
+		require.Equal(t, want, len(first), "with %d keys", keys)
+		require.Empty(t, look())
+		k.Retry(first[0], time.Minute)
+		k.Apply(gone(first[1:]...), time.Minute)
+		require.Len(t, look(), want, "with %d keys", keys)
+	}
 }
 
 // If many leases have expired when a leader takes over, they are returned slowly.

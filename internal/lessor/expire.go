@@ -21,7 +21,7 @@ const (
 	// processed.
 	revokePause = 10 * time.Millisecond
 	// countedKeys is the number at which counting the keys of an expired lease stops.
-	countedKeys = 1000
+	countedKeys = lease.MostRevokedKeys + 1
 )
 
 // Run revokes expired leases and checkpoints the others while this member leads. It returns when
