@@ -262,7 +262,7 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 		return 0, Unknown, 0
 	case t.revoking || now >= t.deadline:
 		if t.at <= now { // the caller waits for the revocation, so it passes those of other leases
-			t.at = 0
+			t.at = min(t.at, 0)
 			heap.Fix(&k.queue, t.place)
 		}
 		return 0, Ended, 0
@@ -276,6 +276,15 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 		return ttl, NeedsCheckpoint, t.writes
 	}
 	return ttl, Renewed, 0
+}
+
+// Expedite is called when a call blocks until an expired lease is revoked. The lease then passes those that Renew has
+// moved forward, which may be thousands.
+func (k *Keeper) Expedite(id int64) {
+	if t, known := k.held[id]; known && t.at == 0 {
+		t.at = -1
+		heap.Fix(&k.queue, t.place)
+	}
 }
 
 // Ticked records that raft has ticked and still leads. Raft steps down if it loses its majority, but only as long as

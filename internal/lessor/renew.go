@@ -217,6 +217,7 @@ func (l *Lessor) gone(id int64) <-chan struct{} {
 	defer c.mu.Unlock()
 	if k := l.keeperLocked(); k != nil {
 		if _, there := k.Left(id, c.now()); there {
+			k.Expedite(id)
 			return c.goneLocked(id)
 		}
 	}

@@ -148,3 +148,33 @@ func TestStream_ReportsTheErrorOfAWorker(t *testing.T) {
 		require.ErrorIs(t, s.Close(errs.Canceled), errs.Timeout)
 	})
 }
+
+// A follower waits for a deferred renewal only until its request timeout, and then ends the stream.
+func TestRenewHere_PassesTheExpiredLeasesOfABatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := lead(t)
+		ids := make([]int64, 1000)
+		for i := range ids {
+			ids[i] = int64(len(ids) - i) // leases of equal priority are revoked in the order of their IDs
+			m.grant(ids[i], 2)
+			m.tick()
+		}
+		m.now.Add(int64(5 * time.Second))
+		_, err := m.RenewBatchHere(t.Context(), ids)
+		require.NoError(t, err)
+		results := make(chan error, maxWorkers)
+		for _, id := range ids[:maxWorkers] {
+			go func() {
+				_, err := m.RenewHere(t.Context(), id)
+				results <- err
+			}()
+		}
+		synctest.Wait()
+		_, err = m.RenewBatchHere(t.Context(), ids) // a later batch must not undo the priority
+		require.NoError(t, err)
+		m.tick()
+		synctest.Wait()
+		require.Equal(t, maxWorkers, len(results), "answers after one round of revocations")
+		require.ErrorIs(t, <-results, errs.LeaseNotFound)
+	})
+}
