@@ -207,7 +207,7 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 	b.reset(h.mu.batches)
 	defer b.release() // the events keep all changes in memory, and without watchers no next batch comes
 	waiting := 0      // index of the first stream that was not flushed yet
-	// These watchers would lag anyway, after they have used up the limits of the batch.
+	// Watchers with large responses must not use up the limits of the batch.
 	h.deferLocked(changes, liveBytes)
 	if h.collectLocked(changes) && h.completeLocked() {
 		for i, s := range b.streams {
@@ -231,14 +231,24 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 }
 
 // deferLocked makes watchers lag if the records of their keys among the changes have more than most bytes. They read
-// the changes from the store, and the others stay live.
+// the changes from the store. The others stay live, and so do those with a filter against all of the changes.
 func (h *Hub) deferLocked(changes []mvcc.Change, most int) {
-	total := 0
+	puts, deletes := 0, 0 // bytes
 	for i := range changes {
-		total += len(changes[i].Record)
+		if c := &changes[i]; c.Tombstone {
+			deletes += len(c.Record)
+		} else {
+			puts += len(c.Record)
+		}
 	}
-	if total <= most {
+	if puts+deletes <= most {
 		return
+	}
+	lag := func(w *watcher) {
+		if puts > 0 && !w.noPut || deletes > 0 && !w.noDelete {
+			w.stream.dropBackLocked(w)
+			w.stream.scheduleLocked()
+		}
 	}
 	bytes := map[*group]int{}
 	for i := range changes {
@@ -249,10 +259,7 @@ func (h *Hub) deferLocked(changes []mvcc.Change, most int) {
 			}
 			if bytes[g] += len(changes[i].Record); bytes[g] > most {
 				g.deferred = h.batch.number
-				h.eachLocked(&g.watchers, func(w *watcher) {
-					w.stream.dropBackLocked(w)
-					w.stream.scheduleLocked()
-				})
+				h.eachLocked(&g.watchers, lag)
 			}
 		}
 		h.visitedLocked()

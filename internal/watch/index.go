@@ -3,7 +3,7 @@ package watch
 // group has the watchers of one key, or of one range.
 type group struct {
 	watchers []*watcher
-	deferred uint64 // the last batch of Step that made all of them lag
+	deferred uint64 // the last batch of Step that none of them gets live
 }
 
 // index finds the watchers of a key.

@@ -123,6 +123,22 @@ func TestStep_SmallWatcherOfALargeRevisionStaysLive(t *testing.T) {
 	require.Equal(t, 1, r.hub.Stats().Slow)
 }
 
+func TestStep_FilteredWatcherLagsOnlyIfItMayHaveEvents(t *testing.T) {
+	r, value := newRig(t), strings.Repeat("v", liveBytes)
+	s, stream := r.client(1000)
+	stream.Create(Request{End: []byte{0}, NoPut: true})
+	r.put("a", value)
+	r.commit()
+	r.hub.Step()
+	require.Zero(t, r.hub.Stats().Slow)
+
+	r.delete("a", "")
+	r.put("b", value)
+	r.commit()
+	r.settle()
+	require.Equal(t, []string{"0@1 created", "0@4 a=@3(deleted)"}, hear(s))
+}
+
 // The client reads as fast as events arrive, so its sink stays more than half full.
 func TestStep_LeavesRoomForALaggingWatcher(t *testing.T) {
 	const size = 20 << 10
