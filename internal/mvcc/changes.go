@@ -10,7 +10,7 @@ import (
 )
 
 // Changes calls fn, in order, for each stored change with a revision in [from, v.Revision]. The arguments
-// revisions and bytes limit the number of revisions and the total size of what is read. Changes stops early at
+// revisions and bytes limit the number of revisions and the size of the keys and records read. Changes stops early at
 // either limit, or when fn has returned false, but never within a revision. next is the revision to continue
 // with.
 //
