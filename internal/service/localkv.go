@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"runtime"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -33,6 +34,24 @@ func (s *Service) newLocalKV(stream *rpc.Stream) localKV {
 	return localKV{s, s.access.LastingCredentialOf(stream)}
 }
 
+// localScans limits the long reads that locks and elections make at once. Each call reads all keys of its name, so
+// thousands of calls for one name would take all processors. The channel has one element for each running read.
+type localScans chan struct{}
+
+func newLocalScans() localScans { return make(localScans, max(1, runtime.GOMAXPROCS(0)/2)) }
+
+// enter blocks until a read may begin, or until ctx ends. Unless it fails, the caller must call leave.
+func (l localScans) enter(ctx context.Context) error {
+	select {
+	case l <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (l localScans) leave() { <-l }
+
 // Range implements recipe.KV.
 func (k localKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
 	if err := checkRange(r); err != nil {
@@ -40,6 +59,12 @@ func (k localKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcd
 	}
 	if err := k.s.awaitBarrier(ctx); err != nil {
 		return nil, err
+	}
+	if room := mvcc.NewRoom(); !k.s.c.Machine.View().Keys.Fits(r, &room) {
+		if err := k.s.localScans.enter(ctx); err != nil {
+			return nil, err
+		}
+		defer k.s.localScans.leave()
 	}
 	res := &etcdserverpb.RangeResponse{}
 	err := k.s.inView(func(view *machine.View) error {
@@ -122,7 +147,8 @@ func (k localKV) apply(ctx context.Context, r *etcdserverpb.TxnRequest) (*machin
 	}
 }
 
-// propose proposes a transaction and returns its result with all records.
+// propose proposes a transaction and returns its result with all records. Once the transaction is applied, propose
+// ignores ctx: a cancelled call needs the result to delete its key.
 func (k localKV) propose(ctx context.Context, by auth.Subject, r *etcdserverpb.TxnRequest) (*machine.Result, error) {
 	id := k.s.proposer.NewID()
 	data, err := (&etcdserverpb.InternalRaftRequest{
@@ -132,9 +158,9 @@ func (k localKV) propose(ctx context.Context, by auth.Subject, r *etcdserverpb.T
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // releases the records
-	call := &localCall{ctx: ctx, done: make(chan error, 1)}
+	held, release := context.WithCancel(context.Background())
+	defer release()
+	call := &localCall{ctx: held, done: make(chan error, 1)}
 	if err := k.s.c.Replica.Propose(id, data, call); err != nil {
 		return nil, err
 	}
@@ -147,9 +173,11 @@ func (k localKV) propose(ctx context.Context, by auth.Subject, r *etcdserverpb.T
 	if err != nil {
 		return nil, err
 	}
+	if len(call.result.Listings()) > 0 {
+		_ = k.s.localScans.enter(held) // held has not ended
+		defer k.s.localScans.leave()
+	}
 	switch err := call.result.Load(); {
-	case ctx.Err() != nil: // records may be missing
-		return nil, context.Cause(ctx)
 	case outdated(err): // a snapshot has replaced the state, so the answer is lost
 		return nil, errs.Timeout
 	case err != nil:

@@ -121,6 +121,7 @@ type Service struct {
 	snapshots               chan struct{} // has one element for each snapshot that is being sent
 	hashes                  chan struct{} // has one element for each hash that is being computed for a client
 	hashCalls               atomic.Int64  // calls that compute a hash, or wait for their turn
+	localScans              localScans
 
 	waits sync.WaitGroup // the goroutines that Close waits for, except for those of workers and watches
 	stop  chan struct{}
@@ -137,7 +138,7 @@ func New(c Config) *Service {
 	if c.MaxRevisionBytes == 0 {
 		c.MaxRevisionBytes = maxRevisionBytes
 	}
-	s := &Service{c: c, counts: newCounts(), stop: make(chan struct{}), drain: make(chan struct{})}
+	s := &Service{c: c, counts: newCounts(), localScans: newLocalScans(), stop: make(chan struct{}), drain: make(chan struct{})}
 	s.snapshots, s.hashes = make(chan struct{}, maxSnapshots), make(chan struct{}, maxHashes)
 	s.proposer = proposer.New(proposer.Config{Replica: c.Replica, View: c.Machine.View, FirstID: c.FirstID, RequestTimeout: c.RequestTimeout, Stop: s.stop})
 	s.lessor = lessor.New(lessor.Config{
