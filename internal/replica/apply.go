@@ -123,7 +123,7 @@ func (r *Core) finish(a *raft.Apply, o outcome) error {
 		r.c.OnAnswered()
 	}
 	if words := r.c.Node.RemovalMessages(); len(words) > 0 {
-		r.c.Send(words) // before the connections to removed members are closed
+		r.send(words) // before the connections to removed members are closed
 	}
 	if o.removal != nil {
 		r.removal = o.removal

@@ -26,7 +26,7 @@ func (r *Core) rejects(m *raftpb.Message) bool {
 	case rejection.GetTo() == rejection.GetFrom(): // the previous leader has relayed a change of this member
 		r.noteRejection(rejection)
 	default:
-		r.c.Send([]*raftpb.Message{rejection})
+		r.send([]*raftpb.Message{rejection})
 	}
 	return true
 }

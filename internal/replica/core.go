@@ -57,6 +57,7 @@ type Core struct {
 	saidStaying bool
 
 	progress     []raft.Progress
+	firstNeeded  uint64 // first entry that the leader keeps for a member that lacks it; 0 if unknown
 	givenAway    int64  // tick of the last transfer of leadership because of a slow disk
 	flushedAt    uint64 // appends.written at the last flush of the store
 	flushedEntry uint64 // the applied index at that flush, which may still be running
@@ -136,7 +137,7 @@ func (r *Core) work() (bool, error) {
 		return false, nil
 	}
 	if len(out.Send) > 0 {
-		r.c.Send(out.Send)
+		r.send(out.Send)
 	}
 	for _, a := range out.Reads {
 		r.reads.answered(a)
@@ -268,6 +269,7 @@ func (r *Core) stepMessages() error {
 			continue
 		}
 		r.tenure.hear(m, r.now)
+		r.noteNeeded(m)
 		if err := node.Step(m); err != nil {
 			return err
 		}

@@ -49,7 +49,7 @@ var ErrRemoved = errors.New("replica: this member was removed from the cluster")
 func (r *Core) leave(removed bool) error {
 	// A removed leader sends its commit index to the others.
 	if words := r.c.Node.FinalHeartbeats(); len(words) > 0 {
-		r.c.Send(words)
+		r.send(words)
 	}
 	switch {
 	case !removed:

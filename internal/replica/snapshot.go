@@ -50,7 +50,7 @@ func (r *Core) whileInstalling() (bool, error) {
 		return false, errors.New("replica: raft hands out entries to apply before a snapshot is installed")
 	}
 	if len(out.Send) > 0 {
-		r.c.Send(out.Send)
+		r.send(out.Send)
 	}
 	for _, a := range out.Reads {
 		r.reads.answered(a)

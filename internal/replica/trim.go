@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
 	"etcd.alt/internal/raft"
@@ -12,7 +13,7 @@ const (
 	KeptEntries = 5000
 	// keptBytes limits their size.
 	keptBytes = 16 << 20
-	// followerBytes limits the entries that a leader keeps for a follower that lacks them.
+	// followerBytes limits the entries that each member keeps for a follower that lacks them.
 	followerBytes = 64 << 20
 	// absentShare limits the entries for a follower that does not answer to 1/absentShare of the state. Above that,
 	// a snapshot is not much larger than the entries.
@@ -31,10 +32,31 @@ func (r *Core) trim() {
 		node.LetGo()
 	}
 	old := max(max(node.Droppable(), KeptEntries)-KeptEntries, node.Excess(keptBytes))
-	upTo, catchingUp := old, node.Pinned() != 0
+	upTo := old
+	if node.Status().IsLeader {
+		r.firstNeeded = r.droppableForAll(old) + 1
+		upTo = min(old, r.firstNeeded-1)
+	} else {
+		r.copy.catchingUp = 0
+		if r.firstNeeded != 0 {
+			upTo = min(old, max(r.firstNeeded-1, node.Excess(followerBytes)))
+		}
+	}
+	// Compact copies the list of the remaining entries. While a follower makes that list long, it is cut in large steps.
+	if applied := node.LogBytes() - node.UnappliedBytes(); upTo == old || upTo >= node.Excess(applied-applied/trimSteps) {
+		node.Compact(upTo)
+	}
+}
+
+// droppableForAll returns the last entry that a leader need not keep for any member. The entries after old are
+// kept in any case. If the receiver of a snapshot has caught up, droppableForAll resets copy.catchingUp.
+func (r *Core) droppableForAll(old uint64) uint64 {
+	node := r.c.Node
+	upTo, catchingUp := node.Droppable(), node.Pinned() != 0
 	for _, p := range r.progress {
 		switch {
 		case p.Match >= old:
+			upTo = min(upTo, p.Match)
 		case !p.Active:
 			upTo = min(upTo, r.droppableWithout(p))
 		case p.ID == r.copy.catchingUp && p.Match >= node.Excess(pinnedBytes):
@@ -47,10 +69,7 @@ func (r *Core) trim() {
 	if !catchingUp {
 		r.copy.catchingUp = 0
 	}
-	// Compact copies the list of the remaining entries. While a follower makes that list long, it is cut in large steps.
-	if applied := node.LogBytes() - node.UnappliedBytes(); upTo == old || upTo >= node.Excess(applied-applied/trimSteps) {
-		node.Compact(upTo)
-	}
+	return upTo
 }
 
 // droppableWithout returns the last entry that need not be kept for a member that does not answer. So a restart
@@ -62,4 +81,23 @@ func (r *Core) droppableWithout(p raft.Progress) uint64 {
 		}
 	}
 	return r.c.Node.Droppable()
+}
+
+// send sends messages to other members. It adds firstNeeded to heartbeats, so that the followers keep these entries too.
+// Otherwise the next leader would have to send a snapshot to a member that lags. If that member is needed for
+// the majority, the cluster would serve no request meanwhile.
+func (r *Core) send(messages []*raftpb.Message) {
+	for _, m := range messages {
+		if m.GetType() == raftpb.MsgHeartbeat {
+			m.Index = new(r.firstNeeded)
+		}
+	}
+	r.c.Send(messages)
+}
+
+// noteNeeded takes firstNeeded from a heartbeat. Leaders of upstream and of earlier versions send 0.
+func (r *Core) noteNeeded(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgHeartbeat && m.GetTerm() >= r.tenure.term {
+		r.firstNeeded = m.GetIndex()
+	}
 }

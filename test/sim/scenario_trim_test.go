@@ -105,3 +105,47 @@ func TestTrim_ALongLogIsNotCopiedAtEachTick(t *testing.T) {
 	}
 	require.Len(t, beginnings, 2)
 }
+
+func TestTrim_TheNextLeaderHasTheEntriesForAMemberThatLags(t *testing.T) {
+	for name, away := range map[string]bool{"slow": false, "away": true} {
+		t.Run(name, func(t *testing.T) {
+			c := newSites(t, 3, false)
+			c.ballast = 1 << 30
+			leader, id := c.elect(1), uint64(1000)
+			c.down[3] = away
+			c.lose = func(m *raftpb.Message) bool { return m.GetTo() == 3 && m.GetType() == raftpb.MsgApp }
+			c.wait(inactiveTicks)
+			c.put(leader, &id, replica.KeptEntries+1000, 1)
+			c.wait(3)
+			c.down[1] = true
+			c.wait(2 * inactiveTicks)
+			c.rejoin(3, c.all[2])
+			require.Zero(t, c.snapped)
+
+			c.rejoin(1, c.all[2])
+			for _, s := range c.all {
+				require.EqualValues(t, replica.KeptEntries, s.node.LastIndex()+1-s.node.First(), "no member lags any more")
+			}
+		})
+	}
+}
+
+func TestTrim_AFollowerLimitsTheEntriesForOtherMembers(t *testing.T) {
+	c := newSites(t, 2, true)
+	leader, id := c.elect(1), uint64(1000)
+	needed := new(uint64(1))
+	c.lose = func(m *raftpb.Message) bool {
+		if m.GetType() == raftpb.MsgHeartbeat {
+			m.Index = needed
+		}
+		return false
+	}
+	c.tick()
+	c.put(leader, &id, 35, 1<<20)
+	c.put(leader, &id, 35, 1<<20)
+	c.wait(2)
+	require.InDelta(t, 63.5*(1<<20), c.all[2].node.LogBytes(), 1<<19)
+	needed = nil // as from an earlier version
+	c.wait(2)
+	require.LessOrEqual(t, c.all[2].node.LogBytes(), int64(16<<20))
+}
