@@ -34,6 +34,17 @@ func (t *turn) askProgress(up grpc.ClientStream) {
 	}
 }
 
+// upstreamBatch is the number of revisions after which an upstream member splits the history. Each part has the
+// member's current revision in its header.
+const upstreamBatch = 1000
+
+// needsProgress reports whether to call askProgress after a response that has not ended the turn. contended means that
+// other watchers wait for a slot. They would wait for quiet behind each watcher that has only old events.
+func (t *turn) needsProgress(r *response, contended bool) bool {
+	last := !r.fragment && len(r.events) < upstreamBatch
+	return len(r.events) > 0 && (r.header.revision < t.target || contended && last)
+}
+
 // outcome is called with the header revision of a complete response with events or progress. It returns errCaughtUp,
 // errTurnOver, or nil if the stream goes on. contended means that other watchers wait for a slot.
 //
@@ -163,7 +174,7 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 			return err
 		}
 		complete = !r.fragment
-		if len(r.events) > 0 && r.header.revision < t.target {
+		if t.needsProgress(&r, w.stream.queued.Load() > 0) {
 			t.askProgress(up)
 		}
 	}

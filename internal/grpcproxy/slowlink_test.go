@@ -205,6 +205,24 @@ func TestCatchUp_AsksForProgressAtOnceIfOthersWait(t *testing.T) {
 	})
 }
 
+func TestCatchUp_AsksForProgressAfterOldEventsIfOthersWait(t *testing.T) {
+	for events, asked := range map[int64]int{1: 1, upstreamBatch: 0} {
+		bubble.Test(t, func(t *testing.T) {
+			s := newScripted(t)
+			for range mostCatchUps + 1 {
+				s.askPast("k")
+			}
+			w := s.accept()
+			old := &pb.WatchResponse{WatchId: w.WatchId}
+			for revision := range events {
+				old.Events = append(old.Events, &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: w.Key, ModRevision: revision + 1}})
+			}
+			w.send(10*nearby, old)
+			require.Len(t, s.asked, asked)
+		})
+	}
+}
+
 func TestCatchUp_AsksForNoProgressWithANegativeRevision(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newScripted(t)
