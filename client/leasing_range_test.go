@@ -59,3 +59,32 @@ func TestLeasing_RangeDeleteWaitsWithOneWatch(t *testing.T) {
 		require.Empty(t, res.Kvs)
 	}
 }
+
+// The revoke request for the first key is held back until the second leasing key is gone.
+func TestLeasing_RangeDeleteRevokesKeysConcurrently(t *testing.T) {
+	c, ctx := open(t)
+	plain, requests := counted(t, c)
+	reader, release := plain.Leasing("leases/")
+	defer release()
+	for _, key := range []string{"k1", "k2"} {
+		_, err := c.Put(ctx, key, "v")
+		require.NoError(t, err)
+		awaitCached(t, ctx, reader, requests, key)
+	}
+	gone := c.Watch(ctx, "leases/k2", client.WithRev(1), client.WithFilterPut())
+	hold := func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		if r, ok := req.(*etcdserverpb.TxnRequest); ok && string(r.Compare[0].Key) == "leases/k1" {
+			<-gone
+		}
+		return next(ctx, method, req, res, conn, options...)
+	}
+	other, err := client.New(ctx, client.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(hold)}})
+	require.NoError(t, err)
+	defer other.Close()
+	writer, end := other.Leasing("leases/")
+	defer end()
+
+	deleted, err := writer.Delete(ctx, "k", client.WithPrefix())
+	require.NoError(t, err)
+	require.EqualValues(t, 2, deleted.Deleted)
+}

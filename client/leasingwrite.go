@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"etcd.alt/api/errs"
@@ -199,33 +200,30 @@ func (l *leasing) nameOfEnd(end []byte) []byte {
 	return l.name(end)
 }
 
+// maxRevokes is how many revoke requests of a write are in flight at once. If all requests together take longer than
+// contested, readers cache the first keys again, and the write must start over.
+const maxRevokes = 256
+
 // revoke asks the owner of each leasing key in res to delete it, and waits for the deletions. It deletes this
 // client's own leasing keys directly.
 func (l *leasing) revoke(ctx context.Context, c *Client, res *TxnResponse) error {
-	l.mu.Lock()
-	id := l.mu.lease
-	l.mu.Unlock()
 	asked := make([]revokeRequests, len(res.Responses)) // by span, because the user may lack permission for the keys between spans
 	for i, r := range res.Responses {
 		asked[i] = revokeRequests{}
-		for _, kv := range r.GetResponseRange().Kvs {
-			if id != 0 && LeaseID(kv.Lease) == id {
-				l.drop(string(kv.Key[len(l.prefix):]), res.Header.Revision+1)
-				if err := l.giveUp(ctx, kv); err != nil {
-					return err
+		for kvs := range slices.Chunk(r.GetResponseRange().Kvs, maxRevokes) {
+			revisions, failures := make([]int64, len(kvs)), make([]error, len(kvs))
+			var calls sync.WaitGroup
+			for k, kv := range kvs {
+				calls.Go(func() { revisions[k], failures[k] = l.revokeKey(ctx, c, kv, res.Header.Revision) })
+			}
+			calls.Wait()
+			for k, kv := range kvs {
+				if failures[k] != nil {
+					return failures[k]
 				}
-				continue
-			}
-			request := &etcdserverpb.PutRequest{Key: kv.Key, Value: []byte(revokeValue), IgnoreLease: true}
-			answer, err := call[TxnResponse](ctx, c, methodGuardedTxn, &etcdserverpb.TxnRequest{
-				Compare: []*etcdserverpb.Compare{created(kv.Key, nil, kv.CreateRevision)},
-				Success: []*etcdserverpb.RequestOp{{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: request}}},
-			})
-			if err != nil {
-				return err
-			}
-			if answer.Succeeded {
-				asked[i][string(kv.Key)] = answer.Header.Revision
+				if revisions[k] != 0 {
+					asked[i][string(kv.Key)] = revisions[k]
+				}
 			}
 		}
 	}
@@ -237,6 +235,27 @@ func (l *leasing) revoke(ctx context.Context, c *Client, res *TxnResponse) error
 	return nil
 }
 
+// revokeKey sends the revoke request for a leasing key that was read at the revision read. It returns the revision of
+// the request, or 0 if the key is gone.
+func (l *leasing) revokeKey(ctx context.Context, c *Client, kv *KeyValue, read int64) (int64, error) {
+	l.mu.Lock()
+	id := l.mu.lease
+	l.mu.Unlock()
+	if id != 0 && LeaseID(kv.Lease) == id {
+		l.drop(string(kv.Key[len(l.prefix):]), read+1)
+		return 0, l.giveUp(ctx, kv)
+	}
+	request := &etcdserverpb.PutRequest{Key: kv.Key, Value: []byte(revokeValue), IgnoreLease: true}
+	answer, err := call[TxnResponse](ctx, c, methodGuardedTxn, &etcdserverpb.TxnRequest{
+		Compare: []*etcdserverpb.Compare{created(kv.Key, nil, kv.CreateRevision)},
+		Success: []*etcdserverpb.RequestOp{{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: request}}},
+	})
+	if err != nil || !answer.Succeeded {
+		return 0, err
+	}
+	return answer.Header.Revision, nil
+}
+
 // revokeRequests has the revision of each unanswered revoke request, by leasing key.
 type revokeRequests map[string]int64
 
@@ -246,8 +265,9 @@ func (r revokeRequests) await(ctx context.Context, c *Client) error {
 	if len(r) == 0 {
 		return nil
 	}
-	keys := slices.Sorted(maps.Keys(r)) // the order of the requests
-	options := []OpOption{WithRev(r[keys[0]] + 1), WithFilterPut()}
+	keys := slices.Sorted(maps.Keys(r))
+	first := slices.Min(slices.Collect(maps.Values(r)))
+	options := []OpOption{WithRev(first + 1), WithFilterPut()}
 	if len(keys) > 1 {
 		options = append(options, WithRange(keys[len(keys)-1]+"\x00"))
 	}
