@@ -38,6 +38,7 @@ type keeper struct {
 	mu struct {
 		sync.Mutex
 		kept    map[LeaseID]*kept
+		added   []LeaseID       // leases that were added since the last scan, and may need their first request
 		stale   map[LeaseID]int // pending requests of the stream for leases that were dropped since
 		former  *keepStream     // a silent stream that may still answer; nil for none
 		running bool
@@ -79,6 +80,7 @@ func (k *keeper) keep(ctx context.Context, c *Client, id LeaseID, deadline time.
 	if one == nil {
 		one = &kept{listeners: map[chan *LeaseKeepAliveResponse]func() bool{}, deadline: deadline}
 		k.mu.kept[id] = one
+		k.mu.added = append(k.mu.added, id)
 	}
 	one.listeners[out] = context.AfterFunc(ctx, func() { k.leave(id, out) })
 	if !k.mu.running {
@@ -257,8 +259,8 @@ func (k *keeper) follow(c *Client, token string, routines *sync.WaitGroup) (some
 	defer func() { s.retire(errors.Is(err, errSilent)) }()
 	routines.Go(func() { s.routineSend(ctx, token) })
 	var due []LeaseID
-	for {
-		more, wait := k.due(time.Now())
+	more, wait := k.due(time.Now())
+	for scanned := time.Now(); ; {
 		to := s.due
 		if due = append(due, more...); len(due) == 0 {
 			to = nil
@@ -274,13 +276,35 @@ func (k *keeper) follow(c *Client, token string, routines *sync.WaitGroup) (some
 			return s.answered.Load(), err
 		}
 		timer.Stop()
+		if wait = shortestLook - time.Since(scanned); wait > 0 { // a scan for each added or removed lease would take quadratic time
+			var left int
+			if more, left = k.dueAdded(time.Now()); left > 0 {
+				continue
+			}
+		}
 		switch left, silent := k.dropLate(time.Now()); {
 		case left == 0:
 			return s.answered.Load(), nil
 		case silent:
 			return s.answered.Load(), errSilent
 		}
+		more, wait = k.due(time.Now())
+		scanned = time.Now()
 	}
+}
+
+// dueAdded is like due, but visits only the added leases. left is the number of all leases.
+func (k *keeper) dueAdded(now time.Time) (ids []LeaseID, left int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, id := range k.mu.added {
+		if one := k.mu.kept[id]; one != nil && one.asked.IsZero() && !now.After(one.deadline) {
+			ids = append(ids, id)
+			one.asked = now
+		}
+	}
+	k.mu.added = nil
+	return ids, len(k.mu.kept)
 }
 
 // due returns the leases that need a request now, and the time until the next scan. It marks those leases as
@@ -288,7 +312,7 @@ func (k *keeper) follow(c *Client, token string, routines *sync.WaitGroup) (some
 func (k *keeper) due(now time.Time) (ids []LeaseID, wait time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	wait = longestLook
+	wait, k.mu.added = longestLook, nil
 	for id, one := range k.mu.kept {
 		wait = min(wait, one.deadline.Sub(now)+time.Millisecond)
 		switch {

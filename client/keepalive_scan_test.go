@@ -1,0 +1,33 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/bubble"
+)
+
+// Lease 1 is made due, so its next renewal shows when all leases are scanned.
+func TestKeepAlive_RenewsANewLeaseWithoutAScan(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := startNear(t, func(c *received) error { return serveKeepAlive(c, func(int64) int64 { return 30 }) })
+		c := connectTo(t, Config{Endpoints: []string{f.address}})
+		first, err := c.KeepAlive(t.Context(), 1)
+		require.NoError(t, err)
+		<-first
+		c.keeper.mu.Lock()
+		c.keeper.mu.kept[1].next = time.Time{}
+		c.keeper.mu.Unlock()
+		second, err := c.KeepAlive(t.Context(), 2)
+		require.NoError(t, err)
+		synctest.Wait()
+		require.Len(t, second, 1)
+		require.Empty(t, first)
+		time.Sleep(shortestLook)
+		synctest.Wait()
+		require.Len(t, first, 1)
+	})
+}
