@@ -188,31 +188,50 @@ func (k *keeper) routineKeep(c *Client) {
 	}
 }
 
+// maxProbes is how many renewals of expel are in flight at once.
+const maxProbes = 64
+
 // expel drops the leases that the user may not renew, because one such lease fails the shared stream. To find them,
-// it renews each lease on a stream of its own.
+// it renews each lease with an unanswered request on a stream of its own. The other leases are not renewed meanwhile.
 func (k *keeper) expel(c *Client) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.config.DialTimeout)
 	defer cancel()
 	k.mu.Lock()
-	ids := slices.Collect(maps.Keys(k.mu.kept))
+	ids := slices.DeleteFunc(slices.Collect(maps.Keys(k.mu.kept)), func(id LeaseID) bool { return k.mu.kept[id].asked.IsZero() })
 	k.mu.Unlock()
-	for _, id := range ids {
-		asked := time.Now()
-		res, err := c.KeepAliveOnce(ctx, id)
-		if err != nil && !errors.Is(err, errs.PermissionDenied) && !errors.Is(err, errs.LeaseNotFound) {
+	for some := range slices.Chunk(ids, maxProbes) {
+		var probes sync.WaitGroup
+		for _, id := range some {
+			probes.Go(func() {
+				if !k.probe(ctx, c, id) {
+					cancel()
+				}
+			})
+		}
+		if probes.Wait(); ctx.Err() != nil {
 			return
 		}
-		k.mu.Lock()
-		switch one := k.mu.kept[id]; {
-		case one == nil:
-		case err != nil:
-			c.logger.Warn("stopped keeping lease alive", zap.String("lease", fmt.Sprintf("%016x", id)), zap.Error(err))
-			k.endLocked(id)
-		default:
-			one.deadline = asked.Add(lifeOf(res.TTL))
-		}
-		k.mu.Unlock()
 	}
+}
+
+// probe renews a lease on a stream of its own, and drops it if the member refuses. It returns false after any other error.
+func (k *keeper) probe(ctx context.Context, c *Client, id LeaseID) bool {
+	asked := time.Now()
+	res, err := c.KeepAliveOnce(ctx, id)
+	if err != nil && !errors.Is(err, errs.PermissionDenied) && !errors.Is(err, errs.LeaseNotFound) {
+		return false
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	switch one := k.mu.kept[id]; {
+	case one == nil:
+	case err != nil:
+		c.logger.Warn("stopped keeping lease alive", zap.String("lease", fmt.Sprintf("%016x", id)), zap.Error(err))
+		k.endLocked(id)
+	default:
+		one.deadline = asked.Add(lifeOf(res.TTL))
+	}
+	return true
 }
 
 // meanwhile calls the function do and waits for it to return. During the wait it keeps dropping expired leases.

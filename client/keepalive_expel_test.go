@@ -1,0 +1,50 @@
+package client
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/bubble"
+)
+
+// Each stream begins with a delay, so one stream after another for all leases would take longer than their TTL.
+func TestKeepAlive_KeepsManyLeasesBesideARefusedOne(t *testing.T) {
+	const leases, refused = 100, 1
+	bubble.Test(t, func(t *testing.T) {
+		f := startNear(t, func(c *received) error {
+			c.pause(100 * time.Millisecond)
+			for {
+				var r etcdserverpb.LeaseKeepAliveRequest
+				if err := c.stream.RecvMsg(&r); err != nil {
+					return err
+				}
+				if r.ID == refused {
+					return answer(codes.PermissionDenied, "etcdserver: permission denied")
+				}
+				if err := c.stream.SendMsg(&LeaseKeepAliveResponse{ID: r.ID, TTL: 4}); err != nil {
+					return err
+				}
+			}
+		})
+		c := connectTo(t, Config{Endpoints: []string{f.address}, Logger: zap.NewNop()})
+		for id := range LeaseID(leases) {
+			_, err := c.KeepAlive(t.Context(), id+1)
+			require.NoError(t, err)
+		}
+		time.Sleep(2 * firstTTL)
+		left, _ := c.keeper.dropLate(time.Now())
+		require.Equal(t, leases-1, left)
+
+		streams := f.count(methodLeaseKeepAlive)
+		out, err := c.KeepAlive(t.Context(), refused)
+		require.NoError(t, err)
+		require.Zero(t, drained(out))
+		time.Sleep(time.Second)
+		require.Equal(t, streams+2, f.count(methodLeaseKeepAlive), "one probe and the next shared stream")
+	})
+}
