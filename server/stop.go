@@ -148,7 +148,8 @@ func closeWithin(timeout time.Duration, name string, shut func() error) error {
 }
 
 // giveAway transfers leadership if this member leads and there is another voter. It waits for
-// the transfer, for one election timeout at most.
+// the next leader, for one election timeout at most. Then it waits for one heartbeat interval, which is at least a
+// round trip: the member must relay the proposals that its followers have sent meanwhile.
 func (m *Member) giveAway() {
 	if m.replica == nil || !m.replica.Status().IsLeader || m.replica.CanReadLocally() {
 		return
@@ -158,7 +159,7 @@ func (m *Member) giveAway() {
 	defer over.Stop()
 	look := time.NewTicker(giveAwayLook)
 	defer look.Stop()
-	for m.replica.Status().IsLeader {
+	for s := m.replica.Status(); s.IsLeader || s.Leader == 0; s = m.replica.Status() {
 		select {
 		case <-look.C:
 		case <-over.C:
@@ -167,6 +168,7 @@ func (m *Member) giveAway() {
 			return
 		}
 	}
+	time.Sleep(m.config.HeartbeatInterval)
 }
 
 const giveAwayLook = 5 * time.Millisecond

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
@@ -175,5 +177,51 @@ func TestClose_ServesStreamsUntilTheLeadershipIsTransferred(t *testing.T) {
 		require.Equal(t, http.StatusOK, answer.StatusCode)
 		require.NoError(t, answer.Body.Close())
 	}
+	require.NoError(t, <-closed)
+}
+
+// A follower sends a proposal once. If the leader ended with it, the client would wait for the timeout.
+func TestClose_RelaysProposalsToTheNextLeader(t *testing.T) {
+	t.Parallel()
+	const heartbeat = 400 * time.Millisecond
+	var hold atomic.Bool
+	proposal, votes := make(chan func(), 1), make(chan func(), 100)
+	env := defaultEnvironment()
+	env.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
+		return func(all []*raftpb.Message) {
+			for _, m := range all {
+				one := func() { send([]*raftpb.Message{m}) }
+				switch {
+				case hold.Load() && m.GetType() == raftpb.MsgProp && bytes.Contains(m.Entries[len(m.Entries)-1].Data, []byte("relayed")):
+					proposal <- one
+				case hold.Load() && m.GetType() == raftpb.MsgVoteResp:
+					votes <- one
+				default:
+					one()
+				}
+			}
+		}
+	}
+	configs := steadyClusterOf(t, 3)
+	for _, c := range configs {
+		c.HeartbeatInterval = heartbeat
+	}
+	members := startAllWith(t, configs, environments(len(configs), env))
+	leader := leaderOf(t, members)
+	conn := dial(t, members[(leader+1)%3])
+	hold.Store(true)
+	answered, closed := make(chan error, 1), make(chan error, 1)
+	go func() { answered <- put(t, conn, "relayed", 1) }()
+	propose := <-proposal
+	go func() { closed <- members[leader].Close() }()
+	first, second := <-votes, <-votes
+	time.Sleep(heartbeat * 3 / 2) // a slow election
+	hold.Store(false)
+	first()
+	second()
+	require.Eventually(t, func() bool { return members[leader].replica.Status().Leader != 0 }, time.Minute, time.Millisecond)
+	time.Sleep(4 * giveAwayLook) // a slow link
+	propose()
+	require.NoError(t, <-answered)
 	require.NoError(t, <-closed)
 }
