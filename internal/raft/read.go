@@ -35,7 +35,7 @@ func (n *Node) answeredReads() (answered []Read) {
 	case s.Agrees:
 		answered, n.reads = n.reads, nil
 	default:
-		n.reads = n.reads[len(n.reads)-1:] // an earlier barrier was abandoned before the next one was requested
+		n.reads = n.reads[len(n.reads)-1:] // a later barrier also serves the readers of earlier ones
 	}
 	return answered
 }

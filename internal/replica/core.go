@@ -129,7 +129,9 @@ func (r *Core) work() (bool, error) {
 		return r.whileInstalling()
 	}
 	r.offerHeld()
-	r.reads.begin(r.c.Node.ReadIndex, r.now, r.c.RetryTicks)
+	if r.reads.due() {
+		r.reads.begin(r.c.Node.ReadIndex, r.c.Node.Status().Term, r.now+r.c.RetryTicks)
+	}
 	out := r.c.Node.Ready()
 	before := r.untilSnapshot(out.Appends)
 	r.dropUnwanted()

@@ -8,15 +8,17 @@ import (
 )
 
 // reads has the pending read barriers. One round of ReadIndex serves all readers that wait when it begins. A
-// round that times out is repeated with a new ID. A late answer to the old round then cannot serve readers
-// that arrived after the leader sent that answer.
+// round that times out is repeated with a new ID. On a slow link, every round may time out. So a late answer still
+// serves the readers of its round. It must not serve later readers: they may have arrived after the leader sent it.
 //
 // The loop owns it.
 type reads struct {
 	waiting []reader  // readers that wait for the next round
-	round   []reader  // readers that wait for the answer to roundID
+	round   []reader  // readers that wait for an answer, oldest first
 	roundID uint64    // ID of the last round; unique among all members and their starts
-	retryAt int64     // tick at which the round times out
+	term    uint64    // term of the last round
+	retryAt int64     // tick at which the last round times out
+	overdue bool      // the last round has timed out
 	barred  []barrier // waiting for an index to be applied, ascending
 	slow    uint64    // rounds that timed out
 	failed  uint64    // readers that timed out
@@ -25,6 +27,7 @@ type reads struct {
 type reader struct {
 	caller   Caller
 	deadline int64
+	first    uint64 // ID of the first round that may serve the reader
 }
 
 // confirmation is the Caller of a reader that waits only for the answer to its round.
@@ -37,29 +40,48 @@ type barrier struct {
 
 func (r *reads) add(callers []Caller, deadline int64) {
 	for _, c := range callers {
-		r.waiting = append(r.waiting, reader{c, deadline})
+		r.waiting = append(r.waiting, reader{caller: c, deadline: deadline})
 	}
 }
 
-// begin starts a round if readers wait and no round is pending. ask is Node.ReadIndex.
-func (r *reads) begin(ask func(id uint64) bool, now, retry int64) {
-	if len(r.waiting) == 0 || len(r.round) > 0 {
-		return
+// due reports whether a round must begin.
+func (r *reads) due() bool {
+	if len(r.round) > 0 {
+		return r.overdue
+	}
+	return len(r.waiting) > 0
+}
+
+// begin starts a round for all readers without an answer. ask is Node.ReadIndex.
+func (r *reads) begin(ask func(id uint64) bool, term uint64, retryAt int64) {
+	if term != r.term {
+		r.retry() // the leader of an earlier term may have lost entries
 	}
 	r.roundID++
-	if ask(r.roundID) {
-		r.round, r.waiting = r.waiting, nil
-		r.retryAt = now + retry
+	if !ask(r.roundID) {
+		return
 	}
+	for i := range r.waiting {
+		r.waiting[i].first = r.roundID
+	}
+	if len(r.round) > 0 {
+		r.waiting = append(r.round, r.waiting...)
+	}
+	r.round, r.waiting = r.waiting, nil
+	r.term, r.retryAt, r.overdue = term, retryAt, false
 }
 
 // answered processes the answer to a round.
 func (r *reads) answered(a raft.Read) {
-	if a.ID != r.roundID || len(r.round) == 0 {
+	n := 0
+	for n < len(r.round) && r.round[n].first <= a.ID && a.ID <= r.roundID {
+		n++
+	}
+	if n == 0 {
 		return
 	}
-	readers := r.round[:0]
-	for _, rd := range r.round {
+	readers := r.round[:0:n]
+	for _, rd := range r.round[:n] {
 		if _, ok := rd.caller.(confirmation); ok {
 			rd.caller.Done(nil, nil)
 		} else {
@@ -67,7 +89,7 @@ func (r *reads) answered(a raft.Read) {
 		}
 	}
 	r.barred = append(r.barred, barrier{a.Index, readers})
-	r.round = nil
+	r.round = append([]reader(nil), r.round[n:]...) // a slice of the old array would keep all callers in memory
 }
 
 // release answers the readers that waited for an applied index, and reports whether there were
@@ -85,7 +107,7 @@ func (r *reads) release(applied uint64) bool {
 	return n > 0
 }
 
-// retry abandons the pending round and moves its readers to the next one. It reports whether a round was
+// retry abandons the pending rounds and moves their readers to the next one. It reports whether a round was
 // pending.
 func (r *reads) retry() bool {
 	if len(r.round) == 0 {
@@ -96,11 +118,13 @@ func (r *reads) retry() bool {
 	return true
 }
 
-// tick abandons a round that has timed out, and answers readers that have timed out.
+// tick marks a round that has timed out, and answers readers that have timed out.
 func (r *reads) tick(now int64) {
-	if now >= r.retryAt && r.retry() {
+	if now >= r.retryAt && len(r.round) > 0 && !r.overdue {
+		r.overdue = true
 		r.slow++
 	}
+	r.round = r.expire(r.round, now)
 	r.waiting = r.expire(r.waiting, now)
 	// A barrier's index may never be applied: this member was removed, or is cut off.
 	for i := range r.barred {

@@ -28,7 +28,7 @@ func TestBarrier_WaitsForItsIndex(t *testing.T) {
 	r.add([]Caller{&first}, 100)
 	r.begin(ask, 0, 5)
 	r.add([]Caller{&second}, 100)
-	r.begin(ask, 0, 5)
+	require.False(t, r.due())
 	require.Equal(t, []uint64{1}, asked)
 	r.answered(raft.Read{ID: 1, Index: 7})
 	require.False(t, r.release(6))
@@ -42,23 +42,40 @@ func TestBarrier_WaitsForItsIndex(t *testing.T) {
 	require.Equal(t, told{n: 1}, second)
 }
 
-// A cancelled round is repeated with a new ID. A late answer to the old one is ignored.
-func TestBarrier_IgnoresALateAnswer(t *testing.T) {
-	var r reads
-	var asked []uint64
-	ask := func(id uint64) bool { asked = append(asked, id); return true }
-	var c told
-	r.add([]Caller{&c}, 8)
-	r.begin(ask, 0, 5)
-	r.tick(5)
-	require.EqualValues(t, 1, r.slow)
-	r.begin(ask, 5, 5)
-	require.Equal(t, []uint64{1, 2}, asked)
-	r.answered(raft.Read{ID: 1, Index: 1})
-	require.False(t, r.release(100))
-	require.Zero(t, c.n)
-	r.tick(10)
-	require.Equal(t, told{n: 1, err: errs.Timeout}, c)
+func TestBarrier_ALateAnswerServesOnlyTheReadersOfItsRound(t *testing.T) {
+	for name, test := range map[string]struct {
+		term, answer uint64 // of the second round; the ID that is answered
+		early, late  error
+	}{
+		"first round":                {1, 11, nil, errs.Timeout},
+		"second round":               {1, 12, nil, nil},
+		"lower ID of another start":  {1, 10, errs.Timeout, errs.Timeout},
+		"higher ID of another start": {1, 13, errs.Timeout, errs.Timeout},
+		"round of an earlier term":   {2, 11, errs.Timeout, errs.Timeout},
+		"round of the new term":      {2, 12, nil, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := reads{roundID: 10}
+			ask := func(uint64) bool { return true }
+			var early, late told
+			r.add([]Caller{&early}, 20)
+			r.begin(ask, 1, 5)
+			r.tick(4)
+			require.False(t, r.due())
+			r.tick(5)
+			r.tick(6)
+			require.True(t, r.due())
+			require.EqualValues(t, 1, r.slow)
+			r.add([]Caller{&late}, 20)
+			r.begin(ask, test.term, 11)
+			require.False(t, r.due())
+			r.answered(raft.Read{ID: test.answer, Index: 1})
+			r.release(1)
+			r.tick(20)
+			require.Equal(t, told{1, test.early}, early)
+			require.Equal(t, told{1, test.late}, late)
+		})
+	}
 }
 
 // A read may wait for an index that never arrives, because this member was removed. It times
