@@ -45,7 +45,7 @@ type Config struct {
 	// a member that is away. StateBytes is called on the loop's goroutine and must not block.
 	StateBytes func() int64
 	// Unbounded, if set, reports whether the time to apply a request can grow with the size of the state. The apply
-	// stage applies such a request, so that the loop keeps sending heartbeats.
+	// stage applies such a request, and each large task, so that the loop keeps sending heartbeats.
 	Unbounded func(request []byte) bool
 	// Rest, if set, is called after each millisecond of sweeping. It must not block, and must arrange that resume is
 	// called a moment later, on any goroutine. Until then the loop does not sweep. Without rests the loop never sleeps

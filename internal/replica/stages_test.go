@@ -168,3 +168,11 @@ func TestUpkeep_DoesNotFlushAStoreThatIsAhead(t *testing.T) {
 	require.NoError(t, f.core.Turn())
 	require.Zero(t, f.flushes)
 }
+
+func TestApplyStage_GetsLargeTasks(t *testing.T) {
+	f := newStepped(t)
+	f.core.c.Unbounded = func([]byte) bool { return false }
+	half := entryOf(1, 1, make([]byte, maxLoopBytes/2))
+	require.False(t, f.core.unbounded([]*raftpb.Entry{half, half}))
+	require.True(t, f.core.unbounded([]*raftpb.Entry{half, half, half}))
+}
