@@ -3,13 +3,14 @@ package replica
 import "slices"
 
 // A leader drops the proposals of other members if too many entries are uncommitted, and their clients time out.
-// So a follower limits the bytes that it has forwarded and not yet applied. Further proposals wait in its inbox.
+// The transport does the same if too many messages wait. So a follower limits the proposals that it has forwarded and
+// not yet applied. Further proposals wait in its inbox.
 
 const (
-	// maxForwardedBytes is the limit. The leader accepts as much from each of four followers.
+	// maxForwardedBytes limits their size. The leader accepts as much from each of four followers.
 	maxForwardedBytes = 16 << 20
-	// leastForwardedBytes is the size of the smallest batch that is counted.
-	leastForwardedBytes = 16 << 10
+	// maxForwardedBatches limits their messages to half of the transport's queue.
+	maxForwardedBatches = 2048
 )
 
 // forwarded has the batches that were forwarded in one term, and may be unanswered.
@@ -17,6 +18,7 @@ type forwarded struct {
 	term    uint64
 	batches []forwardedBatch
 	bytes   int
+	calls   int // the number of unanswered calls when batches was last pruned; 0 after add
 }
 
 type forwardedBatch struct {
@@ -30,24 +32,30 @@ func (f *forwarded) add(term uint64, batch []proposal) {
 	for _, p := range batch {
 		bytes += len(p.data)
 	}
-	if bytes < leastForwardedBytes {
-		return
-	}
 	if f.term != term {
 		*f = forwarded{term: term}
 	}
 	f.batches = append(f.batches, forwardedBatch{batch[len(batch)-1].id, bytes})
 	f.bytes += bytes
+	f.calls = 0
 }
 
-// forwardsTooMuch reports whether the unanswered batches exceed maxForwardedBytes. Those of an earlier term do
+func (f *forwarded) full() bool {
+	return f.bytes > maxForwardedBytes || len(f.batches) >= maxForwardedBatches
+}
+
+// forwardsTooMuch reports whether the unanswered batches have reached a limit. Those of an earlier term do
 // not count, because they may be lost.
 func (r *Core) forwardsTooMuch() bool {
 	f := &r.forwarded
-	if f.bytes <= maxForwardedBytes {
+	if !f.full() {
 		return false
 	}
-	earlier := f.term != r.c.Node.Status().Term
+	earlier, calls := f.term != r.c.Node.Status().Term, r.calls.len()
+	if !earlier && calls != 0 && calls == f.calls {
+		return true // no call was answered since
+	}
+	f.calls = calls
 	f.batches = slices.DeleteFunc(f.batches, func(b forwardedBatch) bool {
 		over := earlier || !r.calls.has(b.last)
 		if over {
@@ -55,5 +63,5 @@ func (r *Core) forwardsTooMuch() bool {
 		}
 		return over
 	})
-	return f.bytes > maxForwardedBytes
+	return f.full()
 }

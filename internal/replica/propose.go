@@ -12,7 +12,7 @@ import (
 // proposals gather into a batch. Other members may keep the disk busy for ever, so the batch waits only for the
 // tasks that preceded the last one.
 //
-// While the unapplied entries exceed maxLogBytes, the forwarded proposals exceed maxForwardedBytes, or proposals
+// While the unapplied entries exceed maxLogBytes, the forwarded proposals are at their limit, or proposals
 // are held, new ones stay in the inbox, which is bounded.
 func (r *Core) wantsProposals() bool {
 	if r.appends.running >= 2 && r.appends.ahead > 0 || len(r.held) > 0 {

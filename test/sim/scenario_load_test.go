@@ -146,3 +146,20 @@ func TestProposals_ABurstAtAFollowerIsNotDropped(t *testing.T) {
 	require.EqualValues(t, accepted, done.n.Load())
 	require.Zero(t, done.failed.Load())
 }
+
+// The transport drops the messages beyond its queue, and a proposal is never sent again.
+func TestProposals_AFollowerLimitsItsMessages(t *testing.T) {
+	const proposals, most = 3000, 2048
+	c := newSites(t, 3, false)
+	c.elect(1)
+	follower := c.all[2]
+	var done count
+	for id := range uint64(proposals) {
+		require.NoError(t, follower.core.Propose(1000+id, putData(1000+id, "k", 1), &done))
+		require.NoError(t, follower.core.Turn())
+	}
+	require.Equal(t, most, len(follower.sent))
+	c.settle()
+	require.EqualValues(t, proposals, done.n.Load())
+	require.Zero(t, done.failed.Load())
+}
