@@ -21,13 +21,14 @@ import (
 // site is a member of a small cluster, driven by a test.
 type site struct {
 	*harness
-	state *timed
-	id    uint64
-	core  *replica.Core
-	s     *manual
-	sent  []*raftpb.Message
-	hold  bool // the install of a snapshot does not finish
-	slow  bool // a copy of the state does not finish
+	state   *timed
+	id      uint64
+	core    *replica.Core
+	s       *manual
+	sent    []*raftpb.Message
+	hold    bool // the install of a snapshot does not finish
+	slow    bool // a copy of the state does not finish
+	stalled bool // the append stage does not finish
 }
 
 // timed is a state whose copies begin before they are requested, so that entries can be written
@@ -58,6 +59,8 @@ type sites struct {
 	snapped int
 	// ballast is added to the size of the state that each member reports.
 	ballast int64
+	// now is the monotonic time of the members. Ticks do not advance it.
+	now time.Duration
 }
 
 // newSites makes a cluster. Its election timeouts are the same in each run.
@@ -90,7 +93,8 @@ func newSites(t *testing.T, n int, learner bool) *sites {
 		cfg.Send = func(ms []*raftpb.Message) { one.sent = append(one.sent, ms...) }
 		cfg.StateBytes = func() int64 { return m.View().Keys.InUse + c.ballast }
 		cfg.FirstRead = id << 48
-		cfg.Now = func() time.Duration { return 0 }
+		cfg.Now = func() time.Duration { return c.now }
+		cfg.SlowAppend = time.Second
 		one.core = replica.NewCore(cfg, one.s)
 		c.all[id] = one
 	}
@@ -103,7 +107,7 @@ func (c *sites) work(s *site) {
 	for {
 		require.NoError(c.t, s.core.Turn())
 		switch {
-		case len(s.s.appends) > 0:
+		case len(s.s.appends) > 0 && !s.stalled:
 			do := s.s.appends
 			s.s.appends = nil
 			s.core.WriteLog(do)
