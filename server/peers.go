@@ -292,6 +292,8 @@ func (p *peers) follow() {
 	members := p.m.state.View().Members
 	p.chronicle.note(members)
 	p.transport.Advertise(p.m.ownPeerURLs())
+	// All followers together leave half of the leader's peer connections to raft, if the leader has the same share.
+	p.client.LimitLeaseConnections(max(p.m.listeners.shares.Peers/2/max(len(members.Members)-1, 1), 1))
 	for id := range p.known {
 		if _, ok := members.Get(id); !ok {
 			delete(p.known, id)

@@ -35,10 +35,17 @@ type Config struct {
 }
 
 // Lessor serves requests about leases. Run revokes expired ones.
-type Lessor struct{ c Config }
+type Lessor struct {
+	c           Config
+	short, long merger // see shortTTL
+}
 
 // New returns a Lessor.
-func New(c Config) *Lessor { return &Lessor{c} }
+func New(c Config) *Lessor {
+	l := &Lessor{c: c}
+	l.short.forward, l.long.forward = l.forwardBatch, l.forwardBatch
+	return l
+}
 
 // keeperLocked returns the Keeper, promoted for the term in which this member leads. It returns
 // nil if this member does not lead, or has not applied everything from earlier leaders yet.

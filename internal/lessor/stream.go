@@ -78,7 +78,7 @@ func (s *Stream) RenewEach(all []Renewal, answer Answer) error {
 	for len(all) > 0 {
 		err := s.l.renewBatch(s.ctx, all)
 		if errors.Is(err, errs.NotPrimaryLessor) {
-			err = s.l.forwardBatch(s.ctx, all)
+			err = s.l.forwardMerged(s.ctx, all)
 		}
 		if err != nil {
 			return err

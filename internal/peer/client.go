@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"etcd.alt/api/errs"
@@ -34,6 +35,7 @@ type ClientConfig struct {
 // ClientConfig.ClusterID is set, a call that another cluster answers fails with errs.ClusterIDMismatch.
 type Client struct {
 	http    *http.Client
+	leases  atomic.Pointer[leasePools]
 	cluster uint64
 	bulk    time.Duration // bounds each read of a state
 }
@@ -43,11 +45,16 @@ func NewClient(cfg ClientConfig) *Client {
 	if cfg.DialTimeout == 0 {
 		cfg.DialTimeout = 2 * time.Second
 	}
-	return &Client{http: dialer{tls: cfg.TLS, timeout: cfg.DialTimeout, local: cfg.LocalAddr}.client(0, usual.post), cluster: cfg.ClusterID, bulk: usual.bulk}
+	c := &Client{http: dialer{tls: cfg.TLS, timeout: cfg.DialTimeout, local: cfg.LocalAddr}.client(0, usual.post), cluster: cfg.ClusterID, bulk: usual.bulk}
+	c.leases.Store(&leasePools{})
+	return c
 }
 
 // Close closes idle connections.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+func (c *Client) Close() {
+	c.http.CloseIdleConnections()
+	c.leases.Load().closeIdle()
+}
 
 // maxAnswer bounds the answers of all endpoints except the lease endpoints (maxLeaseAnswer, maxAsk) and pathState (no
 // limit).
@@ -182,7 +189,7 @@ func (c *Client) askBounded(ctx context.Context, method, url, path string, h htt
 	for name, values := range h {
 		req.Header[name] = values
 	}
-	resp, err := c.http.Do(req)
+	resp, err := c.poolFor(path).Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("peer: %w", err)
 	}

@@ -1,0 +1,121 @@
+package lessor
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"etcd.alt/internal/lease"
+	"etcd.alt/internal/proposer"
+)
+
+const (
+	// mergeFrom is the number of unanswered batches from which a new batch waits for the renewals of other streams.
+	mergeFrom = 4
+	// mergeDelay is the length of that wait for each unanswered batch. A batch never waits for an answer: its leases could
+	// expire while earlier batches wait for the leader's log.
+	mergeDelay = time.Millisecond
+	// shortTTL is the TTL in seconds below which a lease needs no checkpoints, if it is renewed after a third of its TTL.
+	// Such leases are merged separately, so that they do not wait for the checkpoints of longer leases.
+	shortTTL = 5
+)
+
+// forwardMerged is like forwardBatch, but may share the request with other streams.
+func (l *Lessor) forwardMerged(ctx context.Context, all []Renewal) error {
+	leases := l.c.View().Leases
+	hasLong := slices.ContainsFunc(all, func(r Renewal) bool {
+		one, _ := leases.Get(r.ID)
+		return one.TTL >= shortTTL
+	})
+	if hasLong {
+		return l.long.renew(ctx, all)
+	}
+	return l.short.renew(ctx, all)
+}
+
+// merger merges the renewals that a follower forwards for different streams.
+type merger struct {
+	forward func(context.Context, []Renewal) error
+	mu      struct {
+		sync.Mutex
+		open       *batch // accepts more renewals; may be nil
+		unanswered int    // batches, including those not sent yet
+	}
+}
+
+// batch is one request to the leader.
+type batch struct {
+	all     []Renewal
+	waiters int // guarded by merger.mu
+	cancel  context.CancelFunc
+	done    chan struct{} // closed when err and the TTLs in all are set
+	err     error
+}
+
+// renew sets the TTLs in all. An error of the request concerns all streams in the batch.
+func (m *merger) renew(ctx context.Context, all []Renewal) error {
+	b, offset := m.join(all)
+	defer m.leave(b)
+	select {
+	case <-b.done:
+		copy(all, b.all[offset:])
+		return b.err
+	case <-ctx.Done():
+		return proposer.ContextError(ctx)
+	}
+}
+
+// join appends renewals to a batch that has not been sent, and returns their offset in it.
+func (m *merger) join(all []Renewal) (b *batch, offset int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if b = m.mu.open; b == nil || len(b.all)+len(all) > lease.MostCheckpoints {
+		ctx, cancel := context.WithCancel(context.Background())
+		b = &batch{cancel: cancel, done: make(chan struct{})}
+		go m.routineSend(ctx, b, m.mu.unanswered)
+		m.mu.open = b
+		m.mu.unanswered++
+	}
+	offset = len(b.all)
+	b.all = append(b.all, all...)
+	b.waiters++
+	return b, offset
+}
+
+// leave cancels a batch if no other stream waits for it.
+func (m *merger) leave(b *batch) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if b.waiters--; b.waiters == 0 {
+		m.sealLocked(b)
+		b.cancel()
+	}
+}
+
+// sealLocked prevents more renewals from joining a batch.
+func (m *merger) sealLocked(b *batch) {
+	if m.mu.open == b {
+		m.mu.open = nil
+	}
+}
+
+// routineSend forwards a batch. ahead is the number of earlier batches that are unanswered.
+func (m *merger) routineSend(ctx context.Context, b *batch, ahead int) {
+	if ahead >= mergeFrom {
+		select {
+		case <-time.After(time.Duration(ahead) * mergeDelay):
+		case <-ctx.Done():
+		}
+	}
+	m.mu.Lock()
+	m.sealLocked(b)
+	m.mu.Unlock()
+	if b.err = ctx.Err(); b.err == nil {
+		b.err = m.forward(ctx, b.all)
+	}
+	m.mu.Lock()
+	m.mu.unanswered--
+	m.mu.Unlock()
+	close(b.done)
+}
