@@ -55,7 +55,7 @@ func (c *cut) call(t *testing.T, at *Member, requests map[string]func() error) (
 	return answers, early
 }
 
-// lagged reports whether a member has not caught up within the second that some calls wait for it. These calls have had no
+// lagged reports whether a member has not caught up within the time that some calls wait for it. These calls have had no
 // effect.
 func lagged(err error) bool {
 	return err != nil && strings.Contains(err.Error(), errs.TimeoutWaitAppliedIndex.Error())

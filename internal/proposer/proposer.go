@@ -25,7 +25,7 @@ type Config struct {
 	View func() *machine.View
 	// FirstID is the initial value of the request ID counter; see FirstRequestID.
 	FirstID uint64
-	// RequestTimeout limits requests to the leader.
+	// RequestTimeout limits requests to the leader. Half of it limits CatchUp.
 	RequestTimeout time.Duration
 	// Stop is closed when the member stops. It ends requests to the leader.
 	Stop <-chan struct{}
@@ -126,24 +126,27 @@ type Waiter chan error
 // Done implements replica.Caller.
 func (w Waiter) Done(_ any, err error) { w <- err }
 
-// catchUpTimeout limits CatchUp and Confirm.
-const catchUpTimeout = time.Second
+// confirmTimeout limits Confirm. It is also the lowest limit of CatchUp.
+const confirmTimeout = time.Second
 
-// CatchUp does the same as Barrier, but waits for at most catchUpTimeout. Errors:
+// CatchUp does the same as Barrier, but waits for at most half of RequestTimeout. The limit must allow for four round
+// trips: a barrier takes two at a follower, and may wait for the previous barrier. Errors:
 // errs.TimeoutWaitAppliedIndex, those of ContextError and of Barrier.
-func (p *Proposer) CatchUp(ctx context.Context) error { return p.awaitBriefly(ctx, p.c.Replica.Read) }
-
-// Confirm blocks until a majority has confirmed the leader; see replica.Core.Confirm. Its time limit and its errors are
-// those of CatchUp.
-func (p *Proposer) Confirm(ctx context.Context) error {
-	return p.awaitBriefly(ctx, p.c.Replica.Confirm)
+func (p *Proposer) CatchUp(ctx context.Context) error {
+	return p.awaitWithin(ctx, max(p.c.RequestTimeout/2, confirmTimeout), p.c.Replica.Read)
 }
 
-func (p *Proposer) awaitBriefly(ctx context.Context, request func(replica.Caller) error) error {
+// Confirm blocks until a majority has confirmed the leader; see replica.Core.Confirm. It waits for at most
+// confirmTimeout. Its errors are those of CatchUp.
+func (p *Proposer) Confirm(ctx context.Context) error {
+	return p.awaitWithin(ctx, confirmTimeout, p.c.Replica.Confirm)
+}
+
+func (p *Proposer) awaitWithin(ctx context.Context, limit time.Duration, request func(replica.Caller) error) error {
 	if p.c.Replica.CanReadLocally() {
 		return nil
 	}
-	short, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	short, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := p.await(short, request)
 	switch {

@@ -99,7 +99,7 @@ func TestProposeInTerm_IsDroppedInAnotherTerm(t *testing.T) {
 func TestBarriers_FailIfTheLeaderDoesNotAnswer(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, p *Proposer) {
 		follow(t, p, 2)
-		ctx, cancel := context.WithTimeout(t.Context(), 3*catchUpTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), p.c.RequestTimeout)
 		defer cancel()
 		require.ErrorIs(t, p.CatchUp(ctx), errs.TimeoutWaitAppliedIndex)
 		require.ErrorIs(t, p.Confirm(ctx), errs.TimeoutWaitAppliedIndex)
@@ -111,11 +111,20 @@ func TestBarriers_FailIfTheLeaderDoesNotAnswer(t *testing.T) {
 func TestBarriers_WaitForTheAppliedIndex(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, p *Proposer) {
 		follow(t, p, 3)
-		ctx, cancel := context.WithTimeout(t.Context(), 3*catchUpTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), p.c.RequestTimeout)
 		defer cancel()
 		require.NoError(t, p.Confirm(ctx), "it needs only the answer")
 		require.ErrorIs(t, p.CatchUp(ctx), errs.TimeoutWaitAppliedIndex)
 		require.ErrorIs(t, p.Barrier(ctx), context.DeadlineExceeded)
+	})
+}
+
+func TestCatchUp_WaitsForFourLongRoundTrips(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, p *Proposer) {
+		follow(t, p, 2)
+		began := time.Now()
+		require.ErrorIs(t, p.CatchUp(t.Context()), errs.TimeoutWaitAppliedIndex)
+		require.Greater(t, time.Since(began), 4*500*time.Millisecond)
 	})
 }
 
