@@ -74,7 +74,7 @@ func (l *link) awaitSilence(ctx context.Context, url string) {
 	}
 }
 
-// probe returns the round trip, and the difference by which the member's clock is ahead.
+// probe returns the round trip, and the least difference by which the member's clock is ahead.
 func (l *link) probe(ctx context.Context, url string) (took, skew time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, l.t.timing.post)
 	defer cancel()
@@ -96,8 +96,12 @@ func (l *link) probe(ctx context.Context, url string) (took, skew time.Duration,
 		return 0, 0, err
 	}
 	took = time.Since(began)
-	return took, p.Now.Sub(began.Add(took / 2)), nil
+	return took, leastSkew(p.Now.Sub(began), took), nil
 }
+
+// leastSkew returns the smallest clock difference that explains an answer. stamp is the time in the answer, counted from the
+// start of the probe. The member may have read its clock at any moment of the probe: handshakes delay only the request.
+func leastSkew(stamp, took time.Duration) time.Duration { return stamp - min(max(stamp, 0), took) }
 
 func serveProbe(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
