@@ -282,7 +282,7 @@ func TestPipeline_IsUsedWithoutAStream(t *testing.T) {
 	require.NoError(t, a.AddRemote(2, []string{b.url}))
 	for i := range 20 {
 		soon(t, func() bool { return int(b.got.Load()) >= i-8 })
-		a.Send([]*raftpb.Message{beat(1, 2, uint64(i))})
+		a.Send([]*raftpb.Message{appOf(1, 2, 3, uint64(i), 1, 1)})
 	}
 	soon(t, func() bool { return b.got.Load() == 20 })
 	require.Empty(t, a.Members())
@@ -342,7 +342,7 @@ func TestRemove_SendsPendingMessages(t *testing.T) {
 				require.NoError(t, a.AddRemote(2, []string{b.url}))
 			}
 			for i := range words {
-				a.Send([]*raftpb.Message{beat(1, 2, uint64(i+1))})
+				a.Send([]*raftpb.Message{appOf(1, 2, 3, uint64(i), 1, 1)})
 			}
 			gone := a.link(2)
 			a.Remove(2)

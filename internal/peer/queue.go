@@ -77,6 +77,20 @@ func (q *queue) push(m *raftpb.Message) bool {
 	return ok
 }
 
+// replace puts m in the place of the first waiting message of its type, and reports whether there was one. It is for
+// messages without entries, which all have about the same cost.
+func (q *queue) replace(m *raftpb.Message) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i := range q.mu.items {
+		if it := &q.mu.items[i]; it.m.GetType() == m.GetType() && !q.mu.closed {
+			it.m = m
+			return true
+		}
+	}
+	return false
+}
+
 func (q *queue) signal() {
 	select {
 	case q.wake <- struct{}{}:
