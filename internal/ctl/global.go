@@ -41,7 +41,7 @@ func (g *globalFlags) register(f *pflag.FlagSet) {
 	f.StringVarP(&g.format, "write-out", "w", "simple", "output format: fields, json, protobuf, simple or table")
 	f.BoolVar(&g.hex, "hex", false, "print keys and values, and ids, in hexadecimal")
 	f.BoolVar(&g.debug, "debug", false, "log each call, and the settings, to stderr")
-	f.DurationVar(&g.dialTimeout, "dial-timeout", 2*time.Second, "timeout of one attempt to connect")
+	f.DurationVar(&g.dialTimeout, "dial-timeout", 2*time.Second, "timeout of one attempt to connect, and of the login with --user")
 	f.DurationVar(&g.commandTimeout, "command-timeout", 5*time.Second, "timeout of a command")
 	f.DurationVar(&g.keepAliveTime, "keepalive-time", 2*time.Second, "silence after which a connection is probed (10s at least)")
 	f.DurationVar(&g.keepAliveTimeout, "keepalive-timeout", 6*time.Second, "timeout of the answer to a probe")
