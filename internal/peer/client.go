@@ -189,7 +189,7 @@ func (c *Client) askBounded(ctx context.Context, method, url, path string, h htt
 	for name, values := range h {
 		req.Header[name] = values
 	}
-	resp, err := c.poolFor(path).Do(req)
+	resp, err := c.do(path, req)
 	if err != nil {
 		return nil, fmt.Errorf("peer: %w", err)
 	}

@@ -1,6 +1,10 @@
 package peer
 
-import "net/http"
+import (
+	"context"
+	"errors"
+	"net/http"
+)
 
 // leaseBuffer is the size of the read buffer and of the write buffer of a connection for leases.
 const leaseBuffer = 4 << 10
@@ -35,12 +39,18 @@ func (c *Client) newPool(size int) *http.Client {
 	return &pool
 }
 
-// poolFor returns the HTTP client for an endpoint.
-func (c *Client) poolFor(path string) *http.Client {
-	if pool := c.leases.Load().byPath[path]; pool != nil {
-		return pool
+// do sends a request over the connections for its endpoint. A failure or a timeout closes the idle connections of a lease
+// pool. They may be dead too, and each of them would fail another request.
+func (c *Client) do(path string, req *http.Request) (*http.Response, error) {
+	pool := c.leases.Load().byPath[path]
+	if pool == nil {
+		return c.http.Do(req)
 	}
-	return c.http
+	resp, err := pool.Do(req)
+	if err != nil && !errors.Is(req.Context().Err(), context.Canceled) {
+		pool.CloseIdleConnections()
+	}
+	return resp, err
 }
 
 func (p *leasePools) closeIdle() {

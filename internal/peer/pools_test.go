@@ -68,3 +68,41 @@ func TestLeaseConnections_BlockedRenewalsDelayNoOtherEndpoint(t *testing.T) {
 	_, err = c.LeaseTimeToLive(t.Context(), url, 4242, true)
 	require.NoError(t, err)
 }
+
+// After a reboot of the leader, or if a firewall has lost its state, a connection fails only when it is used.
+func TestLeaseConnections_AreReplacedTogetherAfterAFailure(t *testing.T) {
+	const limit, pool = 25, 5
+	var remotes sync.Map
+	var connections atomic.Int64
+	full := make(chan struct{})
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, seen := remotes.LoadOrStore(r.RemoteAddr, true); seen {
+			panic(http.ErrAbortHandler)
+		}
+		if connections.Add(1) == pool {
+			close(full)
+		}
+		<-full
+		answerOfLease(w, &leaseBatch{Checkpoints: []*etcdserverpb.LeaseCheckpoint{{ID: 1}}}, nil)
+	}))
+	defer s.Close()
+	c := NewClient(ClientConfig{})
+	defer c.Close()
+	c.LimitLeaseConnections(limit)
+	renew := func(ctx context.Context) error {
+		_, err := c.RenewLeases(ctx, s.URL, []int64{1})
+		return err
+	}
+	var wg sync.WaitGroup
+	for range pool {
+		wg.Go(func() { assert.NoError(t, renew(t.Context())) })
+	}
+	wg.Wait()
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.ErrorIs(t, renew(cancelled), context.Canceled)
+	require.Error(t, renew(t.Context()), "a cancelled call keeps the connections")
+	require.NoError(t, renew(t.Context()))
+	c.Close()
+	require.NoError(t, renew(t.Context()), "Close has closed the used connection")
+}
