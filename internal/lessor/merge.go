@@ -83,13 +83,18 @@ func (m *merger) join(all []Renewal) (b *batch, offset int) {
 	return b, offset
 }
 
-// leave cancels a batch if no other stream waits for it.
+// leave cancels a batch if no other stream waits for it. It then waits for routineSend, which must not outlive the streams.
 func (m *merger) leave(b *batch) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	if b.waiters--; b.waiters == 0 {
+	b.waiters--
+	last := b.waiters == 0
+	if last {
 		m.sealLocked(b)
+	}
+	m.mu.Unlock()
+	if last {
 		b.cancel()
+		<-b.done
 	}
 }
 

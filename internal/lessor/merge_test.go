@@ -85,3 +85,39 @@ func TestRenewEach_CancelsOnlyItsOwnPartOfABatch(t *testing.T) {
 		require.NoError(t, <-m.startRenewal(t.Context(), 4))
 	})
 }
+
+func TestMerger_ReturnsErrorsWithoutDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := merger{forward: func(context.Context, []Renewal) error { return errs.NoLeader }}
+		began := time.Now()
+		for range mergeFrom + 1 {
+			require.ErrorIs(t, m.renew(t.Context(), []Renewal{{ID: 1}}), errs.NoLeader)
+		}
+		require.Zero(t, time.Since(began), "answered batches do not count")
+	})
+}
+
+func TestMerger_TheLastStreamWaitsForTheCancelledRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		var ended atomic.Bool
+		m := merger{forward: func(ctx context.Context, _ []Renewal) error {
+			cancel()
+			<-ctx.Done()
+			synctest.Wait()
+			ended.Store(true)
+			return ctx.Err()
+		}}
+		require.ErrorIs(t, m.renew(ctx, []Renewal{{ID: 1}}), errs.Canceled)
+		require.True(t, ended.Load())
+	})
+}
+
+func TestMerger_SealsACancelledBatch(t *testing.T) {
+	var m merger
+	b := &batch{waiters: 1, done: make(chan struct{})}
+	b.cancel = func() { close(b.done) }
+	m.mu.open = b
+	m.leave(b)
+	require.Nil(t, m.mu.open)
+}
