@@ -48,3 +48,15 @@ func TestKeepAlive_KeepsManyLeasesBesideARefusedOne(t *testing.T) {
 		require.Equal(t, streams+2, f.count(methodLeaseKeepAlive), "one probe and the next shared stream")
 	})
 }
+
+func TestKeepAlive_AProbeExtendsTheDeadline(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := startNear(t, func(c *received) error { return serveKeepAlive(c, func(int64) int64 { return 30 }) })
+		c := connectTo(t, Config{Endpoints: []string{f.address}})
+		var k keeper
+		k.mu.kept = map[LeaseID]*kept{1: {}}
+		asked := time.Now()
+		require.True(t, k.probe(t.Context(), c, 1))
+		require.Equal(t, asked.Add(30*time.Second), k.mu.kept[1].deadline)
+	})
+}

@@ -18,6 +18,8 @@ func TestKeepAlive_RenewsANewLeaseWithoutAScan(t *testing.T) {
 		first, err := c.KeepAlive(t.Context(), 1)
 		require.NoError(t, err)
 		<-first
+		time.Sleep(shortestLook) // until the second scan
+		synctest.Wait()
 		c.keeper.mu.Lock()
 		c.keeper.mu.kept[1].next = time.Time{}
 		c.keeper.mu.Unlock()
@@ -30,4 +32,16 @@ func TestKeepAlive_RenewsANewLeaseWithoutAScan(t *testing.T) {
 		synctest.Wait()
 		require.Len(t, first, 1)
 	})
+}
+
+// A second request would be answered too, and that answer would count for a later request.
+func TestKeepAlive_AsksOnceForEachAddedLease(t *testing.T) {
+	const twice, expired, dropped = 1, 2, 3
+	var k keeper
+	now := time.Now()
+	k.mu.kept = map[LeaseID]*kept{twice: {deadline: now.Add(time.Second)}, expired: {deadline: now.Add(-time.Second)}}
+	k.mu.added = []LeaseID{twice, expired, dropped, twice}
+	ids, _ := k.dueAdded(now)
+	require.Equal(t, []LeaseID{twice}, ids)
+	require.Empty(t, k.mu.added)
 }

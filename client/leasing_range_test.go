@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
@@ -87,4 +89,23 @@ func TestLeasing_RangeDeleteRevokesKeysConcurrently(t *testing.T) {
 	deleted, err := writer.Delete(ctx, "k", client.WithPrefix())
 	require.NoError(t, err)
 	require.EqualValues(t, 2, deleted.Deleted)
+}
+
+func TestLeasing_WriteReturnsTheErrorOfARevokeRequest(t *testing.T) {
+	c, ctx := open(t)
+	_, err := c.Put(ctx, "leases/k", "")
+	require.NoError(t, err)
+	refuse := func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		if r, ok := req.(*etcdserverpb.TxnRequest); ok && string(r.Success[0].GetRequestPut().GetKey()) == "leases/k" {
+			return status.Error(codes.InvalidArgument, "refused")
+		}
+		return next(ctx, method, req, res, conn, options...)
+	}
+	other, err := client.New(ctx, client.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(refuse)}})
+	require.NoError(t, err)
+	defer other.Close()
+	writer, end := other.Leasing("leases/")
+	defer end()
+	_, err = writer.Delete(ctx, "k")
+	require.ErrorContains(t, err, "refused")
 }
