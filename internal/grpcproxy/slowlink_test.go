@@ -290,3 +290,12 @@ func TestAnswerLimit_StaysRaisedForALargeResponse(t *testing.T) {
 		})
 	}
 }
+
+func TestCatchUp_NeedsProgressOnlyAfterACompleteResponseIfOthersWait(t *testing.T) {
+	var one turn
+	r := response{events: make([]event, 1)}
+	require.True(t, one.needsProgress(&r, true))
+	require.False(t, one.needsProgress(&r, false))
+	r.fragment = true
+	require.False(t, one.needsProgress(&r, true))
+}
