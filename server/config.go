@@ -241,3 +241,6 @@ func (c *Config) walDirectory() string {
 
 // servesProfiles reports whether the client ports serve /debug/pprof/.
 func (c *Config) servesProfiles() bool { return c.EnablePprof || c.LogLevel == "debug" }
+
+// peerDialTimeout limits the connection for a request to another member. Clusters with long links have a longer election timeout.
+func (c *Config) peerDialTimeout() time.Duration { return max(time.Second, c.ElectionTimeout) }

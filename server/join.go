@@ -162,7 +162,7 @@ func (m *Member) askOthers(ctx context.Context, members []member.Member, self me
 	if err != nil {
 		return err
 	}
-	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, LocalAddr: m.config.dialFrom()})
+	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: m.config.peerDialTimeout(), LocalAddr: m.config.dialFrom()})
 	defer client.Close()
 	var asking sync.WaitGroup
 	defer asking.Wait()

@@ -88,7 +88,7 @@ func newPeers(m *Member, local netip.Addr) (*peers, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.client = peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: identity.ClusterID, LocalAddr: local})
+	p.client = peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: m.config.peerDialTimeout(), ClusterID: identity.ClusterID, LocalAddr: local})
 	return p, nil
 }
 

@@ -92,7 +92,7 @@ func (m *Member) fetchState(ctx context.Context) error {
 		return err
 	}
 	d := m.state.Data
-	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: time.Second, ClusterID: d.Identity.ClusterID, LocalAddr: m.dialFrom(members)})
+	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: m.config.peerDialTimeout(), ClusterID: d.Identity.ClusterID, LocalAddr: m.dialFrom(members)})
 	defer client.Close()
 	for until := time.Now().Add(repairTimeout); ; {
 		why := []error{errors.New("no other member has sent its state; if `etcdctl alarm list` no longer has the alarm, start without this flag")}
