@@ -13,7 +13,7 @@ import (
 const (
 	// mergeFrom is the number of unanswered batches from which a new batch waits for the renewals of other streams.
 	mergeFrom = 4
-	// mergeDelay is the length of that wait for each unanswered batch. A batch never waits for an answer: its leases could
+	// mergeDelay is the length of that wait for each unanswered batch. The merger never waits for an answer: leases could
 	// expire while earlier batches wait for the leader's log.
 	mergeDelay = time.Millisecond
 	// shortTTL is the TTL in seconds below which a lease needs no checkpoints, if it is renewed after a third of its TTL.
