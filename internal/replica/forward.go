@@ -9,7 +9,8 @@ import "slices"
 const (
 	// maxForwardedBytes limits their size. The leader accepts as much from each of four followers.
 	maxForwardedBytes = 16 << 20
-	// maxForwardedBatches limits their messages to half of the transport's queue.
+	// maxForwardedBatches limits their messages to half of the transport's queue. One more is sent at each tick,
+	// because the others may have been lost with a connection.
 	maxForwardedBatches = 2048
 )
 
@@ -18,7 +19,8 @@ type forwarded struct {
 	term    uint64
 	batches []forwardedBatch
 	bytes   int
-	calls   int // the number of unanswered calls when batches was last pruned; 0 after add
+	calls   int   // the number of unanswered calls when batches was last pruned; -1 after add
+	addedAt int64 // tick of the last batch
 }
 
 type forwardedBatch struct {
@@ -27,7 +29,7 @@ type forwardedBatch struct {
 }
 
 // add counts a batch that was forwarded in a term.
-func (f *forwarded) add(term uint64, batch []proposal) {
+func (f *forwarded) add(term uint64, now int64, batch []proposal) {
 	bytes := 0
 	for _, p := range batch {
 		bytes += len(p.data)
@@ -37,31 +39,35 @@ func (f *forwarded) add(term uint64, batch []proposal) {
 	}
 	f.batches = append(f.batches, forwardedBatch{batch[len(batch)-1].id, bytes})
 	f.bytes += bytes
-	f.calls = 0
-}
-
-func (f *forwarded) full() bool {
-	return f.bytes > maxForwardedBytes || len(f.batches) >= maxForwardedBatches
+	f.addedAt, f.calls = now, -1
 }
 
 // forwardsTooMuch reports whether the unanswered batches have reached a limit. Those of an earlier term do
 // not count, because they may be lost.
 func (r *Core) forwardsTooMuch() bool {
 	f := &r.forwarded
-	if !f.full() {
+	if f.bytes <= maxForwardedBytes && len(f.batches) < maxForwardedBatches {
 		return false
 	}
-	earlier, calls := f.term != r.c.Node.Status().Term, r.calls.len()
-	if !earlier && calls != 0 && calls == f.calls {
-		return true // no call was answered since
+	if f.term != r.c.Node.Status().Term {
+		*f = forwarded{}
 	}
-	f.calls = calls
+	f.prune(r.calls)
+	return f.bytes > maxForwardedBytes || len(f.batches) >= maxForwardedBatches && f.addedAt == r.now
+}
+
+// prune removes the answered batches.
+func (f *forwarded) prune(calls *calls) {
+	n := calls.len()
+	if n == f.calls {
+		return // no call was answered since
+	}
+	f.calls = n
 	f.batches = slices.DeleteFunc(f.batches, func(b forwardedBatch) bool {
-		over := earlier || !r.calls.has(b.last)
+		over := !calls.has(b.last)
 		if over {
 			f.bytes -= b.bytes
 		}
 		return over
 	})
-	return f.full()
 }

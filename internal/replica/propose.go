@@ -64,7 +64,7 @@ func (r *Core) offer(proposals []proposal) {
 			r.tenure.last = last.id
 		}
 		if !s.IsLeader {
-			r.forwarded.add(s.Term, proposals[:n])
+			r.forwarded.add(s.Term, r.now, proposals[:n])
 			if proposals[0].change {
 				r.changes = append(r.changes, forwardedChange{proposal: proposals[0]})
 			}

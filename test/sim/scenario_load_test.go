@@ -162,4 +162,23 @@ func TestProposals_AFollowerLimitsItsMessages(t *testing.T) {
 	c.settle()
 	require.EqualValues(t, proposals, done.n.Load())
 	require.Zero(t, done.failed.Load())
+
+	id := uint64(1000 + proposals)
+	c.lose = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgProp }
+	for range most - 1 {
+		c.put(follower, &id, 1, 1)
+	}
+	lose := c.lose
+	c.lose = nil
+	for range 3 {
+		require.EqualValues(t, 1, c.put(follower, &id, 1, 1).n.Load(), "each answer makes room")
+	}
+	c.lose = lose
+	c.put(follower, &id, 1, 1)
+	c.lose = nil
+	next := c.put(follower, &id, 1, 1)
+	require.Zero(t, next.n.Load())
+	c.tick()
+	require.EqualValues(t, 1, next.n.Load(), "lost messages delay later ones for a tick")
+	require.Zero(t, next.failed.Load())
 }
