@@ -89,6 +89,12 @@ func (s *appends) age(now time.Duration) time.Duration {
 	return now - s.since
 }
 
+// syncsInPlace reports whether the loop may wait for a sync. A leader with followers must not: if its disk stalls, it
+// must send heartbeats, commit with the disks of the followers, and transfer its leadership.
+func (r *Core) syncsInPlace() bool {
+	return r.stages.InPlace() && r.appends.lastSync <= slowSync && len(r.progress) <= 1
+}
+
 // appendInStage passes tasks to the append goroutine.
 func (r *Core) appendInStage(tasks []*raft.Append) {
 	r.appends.handOver(tasks, r.c.Now())

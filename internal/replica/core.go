@@ -148,7 +148,7 @@ func (r *Core) work() (bool, error) {
 	// If there are both appends and applies, the append goroutine writes while the entries are
 	// applied here. A configuration change is applied only after its commit is on disk: the
 	// removed member may then be gone for ever, and possibly no other member knows of the commit.
-	handOver := len(tasks) > 0 && (r.appends.running > 0 || sync && (!r.stages.InPlace() || r.appends.lastSync > slowSync || len(out.Applies) > 0))
+	handOver := len(tasks) > 0 && (r.appends.running > 0 || sync && (!r.syncsInPlace() || len(out.Applies) > 0))
 	if handOver {
 		r.appendInStage(tasks)
 	}

@@ -24,13 +24,14 @@ func (*copying) Checkpoint() (*raftpb.SnapshotMetadata, error) {
 }
 func (s *copying) Discard(index uint64) { s.discarded = append(s.discarded, index) }
 
-// atOnce makes a copy when it is requested.
+// atOnce makes a copy, or writes the log, when that is requested.
 type atOnce struct {
 	inPlace
 	core *Core
 }
 
-func (s *atOnce) Checkpoint() { s.core.MakeCheckpoint() }
+func (s *atOnce) Checkpoint()                 { s.core.MakeCheckpoint() }
+func (s *atOnce) Append(tasks []*raft.Append) { s.core.WriteLog(tasks) }
 
 // sendingSnapshot returns a leader with a snapshot on its way to member 3, and a function that passes a message to it.
 func sendingSnapshot(t *testing.T, electionTicks int) (*Core, *copying, func(*raftpb.Message)) {

@@ -38,7 +38,7 @@ func TestLeader_WithAStalledDiskTransfersItsLeadership(t *testing.T) {
 	c := newSites(t, 3, false)
 	leader, id := c.elect(1), uint64(1000)
 	c.wait(10)
-	leader.s.inPlace, leader.stalled = false, true
+	leader.stalled = true
 	done := c.put(c.all[2], &id, 1, 1)
 	require.EqualValues(t, 1, done.n.Load(), "the followers are a majority")
 	c.now += time.Second
