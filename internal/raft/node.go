@@ -101,6 +101,7 @@ type Node struct {
 	failed    []uint64 // members with a failed snapshot of which the library does not know yet
 	repeats   repeats
 	empties   emptyAppends
+	acked     sentAck
 	removals  []*raftpb.Message // final appends for members that were just removed; see RemovalMessages
 }
 

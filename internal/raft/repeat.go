@@ -65,3 +65,21 @@ func (e emptyAppends) tooSoon(m *raftpb.Message, now int64) bool {
 	e[m.GetTo()] = next
 	return next == last
 }
+
+// sentAck is a follower's last acceptance of an append. The leader announces each new commit index with an empty
+// append, and the answer would repeat that acceptance. With one client, these answers are a quarter of all messages.
+type sentAck struct {
+	term, index uint64
+	at          int64 // in ticks
+}
+
+// repeatedBy reports whether m repeats the acknowledgement within its tick. If m accepts an append, it becomes the
+// last acknowledgement.
+func (a *sentAck) repeatedBy(m *raftpb.Message, now int64) bool {
+	if m.GetType() != raftpb.MsgAppResp || m.GetReject() {
+		return false
+	}
+	last := *a
+	*a = sentAck{m.GetTerm(), m.GetIndex(), now}
+	return *a == last
+}

@@ -138,9 +138,12 @@ func (n *Node) Appended(a *Append) error {
 	if a.CommitsChange {
 		n.revealCommit()
 	}
+	onlyCommits := a.HardState != nil && !a.MustSync
 	for _, m := range a.responses {
 		if m.GetTo() != n.id {
-			n.ready = n.gate.pass(n.ready, []*raftpb.Message{m})
+			if repeated := n.acked.repeatedBy(m, n.activity.now); !repeated || !onlyCommits {
+				n.ready = n.gate.pass(n.ready, []*raftpb.Message{m})
+			}
 			continue
 		}
 		// A leader that was removed during the write is no longer counted.

@@ -182,3 +182,29 @@ func TestProposals_AFollowerLimitsItsMessages(t *testing.T) {
 	require.EqualValues(t, 1, next.n.Load(), "lost messages delay later ones for a tick")
 	require.Zero(t, next.failed.Load())
 }
+
+func TestFollower_AcknowledgesAnEntryOnce(t *testing.T) {
+	c := newSites(t, 3, false)
+	leader, id := c.elect(1), uint64(1000)
+	acks, lost := 0, false
+	c.lose = func(m *raftpb.Message) bool {
+		if m.GetType() != raftpb.MsgAppResp {
+			return false
+		}
+		acks++
+		return lost
+	}
+	for range 10 {
+		c.put(leader, &id, 1, 1)
+		require.Equal(t, leader.node.Status().Applied, c.all[3].node.Status().Applied)
+	}
+	require.Equal(t, 20, acks)
+
+	lost = true
+	put := c.put(leader, &id, 1, 1)
+	require.Zero(t, put.n.Load())
+	lost = false
+	leader.core.Tick()
+	c.settle()
+	require.EqualValues(t, 1, put.n.Load(), "the leader's next heartbeat makes the followers repeat a lost acknowledgement")
+}
