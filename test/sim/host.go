@@ -326,7 +326,7 @@ func (h *host) send(messages []*raftpb.Message) {
 
 // failLog returns a function that makes calls on the log's files fail.
 func failLog(what disk.Op, err error) func(disk.Op, string) error {
-	return failFiles(what, ".wal", err)
+	return failFiles(what, logFiles, err)
 }
 
 // failFiles returns a function that makes calls of one kind fail on files whose path contains part.

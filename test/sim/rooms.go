@@ -22,6 +22,8 @@ import (
 const (
 	dataDir = "data"
 	logDir  = "data/log"
+	// logFiles is in the path of each file of the log. A suffix would not do: an open segment keeps the name that it had as a spare.
+	logFiles = logDir + "/"
 )
 
 // The settings that entries are applied with.

@@ -182,7 +182,7 @@ func (r *run) step() error {
 		}
 	default:
 		if r.rng.IntN(10) == 0 {
-			files := []string{".wal", ".wal", ".seg", ".sst", "MANIFEST"}[r.rng.IntN(5)]
+			files := []string{logFiles, logFiles, ".seg", ".sst", "MANIFEST"}[r.rng.IntN(5)]
 			r.say("syncs of files *%s* fail from now on", files)
 			r.failSyncs = true
 			r.disk.Inject(failFiles(disk.OpSync, files, errInputOutput))
