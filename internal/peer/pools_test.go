@@ -3,7 +3,6 @@ package peer
 import (
 	"context"
 	"net/http"
-	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/member"
 )
 
 func TestLeaseConnections_AreLimitedAndReused(t *testing.T) {
@@ -19,7 +19,7 @@ func TestLeaseConnections_AreLimitedAndReused(t *testing.T) {
 	var remotes sync.Map
 	var connections atomic.Int64
 	arrived, release := make(chan struct{}, calls), make(chan struct{})
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, seen := remotes.LoadOrStore(r.RemoteAddr, true); !seen {
 			connections.Add(1)
 		}
@@ -75,7 +75,7 @@ func TestLeaseConnections_AreReplacedTogetherAfterAFailure(t *testing.T) {
 	var remotes sync.Map
 	var connections atomic.Int64
 	full := make(chan struct{})
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, seen := remotes.LoadOrStore(r.RemoteAddr, true); seen {
 			panic(http.ErrAbortHandler)
 		}
