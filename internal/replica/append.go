@@ -90,7 +90,7 @@ func (s *appends) age(now time.Duration) time.Duration {
 }
 
 // syncsInPlace reports whether the loop may wait for a sync. A leader with followers must not: if its disk stalls, it
-// must send heartbeats, commit with the disks of the followers, and transfer its leadership.
+// must send heartbeats, commit with the disks of the followers, and transfer its leadership. A new leader counts from its first tick.
 func (r *Core) syncsInPlace() bool {
 	return r.stages.InPlace() && r.appends.lastSync <= slowSync && len(r.progress) <= 1
 }
