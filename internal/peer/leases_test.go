@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/member"
 )
 
 // lessor is a leader with the lease 4242, which has no keys.
@@ -112,7 +112,7 @@ func TestRenewLeases_ReturnsATTLForEachLease(t *testing.T) {
 }
 
 func TestRenewLeases_AcceptsALeaderWithoutTheEndpoint(t *testing.T) {
-	s := httptest.NewServer(http.NotFoundHandler())
+	s := member.StartHTTPServer(t, http.NotFoundHandler())
 	defer s.Close()
 	ttls, err := NewClient(ClientConfig{}).RenewLeases(t.Context(), s.URL, []int64{1, 2})
 	require.NoError(t, err)
@@ -121,7 +121,7 @@ func TestRenewLeases_AcceptsALeaderWithoutTheEndpoint(t *testing.T) {
 
 func TestRenewLeases_RejectsAWrongAnswer(t *testing.T) {
 	for leases, want := range map[int]string{0: "other leases", 1: "other leases", 2: "other leases", maxAsk: errTooLong.Error()} {
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		s := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			answerOfLease(w, &leaseBatch{Checkpoints: slices.Repeat([]*etcdserverpb.LeaseCheckpoint{{ID: 2}}, leases)}, nil)
 		}))
 		t.Cleanup(s.Close)
