@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"runtime"
 	"strings"
 	"testing"
@@ -16,13 +17,24 @@ import (
 
 // enterNetwork moves the calling goroutine into a network of its own, which has a loopback
 // interface alone. Processes and sockets that the goroutine makes belong to this network, so
-// that default ports are free there. The thread ends with the goroutine.
+// that default ports are free there. The goroutine leaves the network when the test ends.
 func enterNetwork(t *testing.T) {
 	t.Helper()
+	// A locked thread would end with the goroutine. The kernel would then kill the processes that
+	// other tests have started on this thread (Pdeathsig).
 	runtime.LockOSThread()
+	t.Cleanup(runtime.UnlockOSThread)
+	former, err := os.Open("/proc/thread-self/ns/net")
+	require.NoError(t, err)
+	t.Cleanup(func() { former.Close() })
+	leave := func() error { return unix.Setns(int(former.Fd()), unix.CLONE_NEWNET) }
+	if err := leave(); err != nil {
+		t.Skipf("a change of the network needs root: %v", err)
+	}
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Skipf("a network of its own needs root: %v", err)
 	}
+	t.Cleanup(func() { require.NoError(t, leave()) })
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	require.NoError(t, err)
 	defer unix.Close(s)
