@@ -100,6 +100,10 @@ func outside(r *etcdserverpb.RangeRequest, v *version) bool {
 
 // order sorts keys from eachMatch as requested. Equal elements are in key order.
 func order(list []found, r *etcdserverpb.RangeRequest) {
+	if r.SortTarget == etcdserverpb.RangeRequest_VALUE {
+		orderByValue(list, r.SortOrder == etcdserverpb.RangeRequest_DESCEND)
+		return
+	}
 	by := comparison(r)
 	if by == nil {
 		return
@@ -112,7 +116,32 @@ func order(list []found, r *etcdserverpb.RangeRequest) {
 	})
 }
 
-// comparison returns the sort order of a request, or nil if it sorts by key.
+// orderByValue is like order, for keys with loaded records. It decodes each record once.
+func orderByValue(list []found, descend bool) {
+	type valued struct {
+		value []byte
+		found
+	}
+	sorted := make([]valued, len(list))
+	for i, f := range list {
+		sorted[i] = valued{Value(f.kv), f}
+	}
+	slices.SortFunc(sorted, func(a, b valued) int {
+		switch c := bytes.Compare(a.value, b.value); {
+		case c == 0:
+			return cmp.Compare(a.key, b.key)
+		case descend:
+			return -c
+		default:
+			return c
+		}
+	})
+	for i, v := range sorted {
+		list[i] = v.found
+	}
+}
+
+// comparison returns the sort order of a request, or nil if it sorts by key or by value.
 func comparison(r *etcdserverpb.RangeRequest) func(a, b found) int {
 	var by func(a, b found) int
 	switch r.SortTarget {
@@ -122,8 +151,6 @@ func comparison(r *etcdserverpb.RangeRequest) func(a, b found) int {
 		by = func(a, b found) int { return cmp.Compare(a.version.create, b.version.create) }
 	case etcdserverpb.RangeRequest_MOD:
 		by = func(a, b found) int { return cmp.Compare(a.version.main, b.version.main) }
-	case etcdserverpb.RangeRequest_VALUE:
-		by = func(a, b found) int { return bytes.Compare(Value(a.kv), Value(b.kv)) }
 	default:
 		return nil
 	}

@@ -97,3 +97,45 @@ func TestCandidates_SkipsKeysBehindTheLimit(t *testing.T) {
 			func(a, b found) bool { return a.key == b.key }), "%v", target)
 	}
 }
+
+func TestOrder_ByValueKeepsEqualValuesInKeyOrder(t *testing.T) {
+	s, u := withKeys(t, 0)
+	for i := range 60 {
+		u.Put(numbered(i), []byte{byte(i % 2)}, 0)
+	}
+	u.End()
+	view, r := commit(t, s, u), everything(0)
+	all, err := view.Range(r)
+	require.NoError(t, err)
+	var with [2][][]byte // the records with each value
+	for i, record := range all.KVs {
+		with[i%2] = append(with[i%2], record)
+	}
+	for direction, want := range map[etcdserverpb.RangeRequest_SortOrder][][]byte{
+		etcdserverpb.RangeRequest_ASCEND:  slices.Concat(with[0], with[1]),
+		etcdserverpb.RangeRequest_DESCEND: slices.Concat(with[1], with[0]),
+	} {
+		r.SortTarget, r.SortOrder = etcdserverpb.RangeRequest_VALUE, direction
+		got, err := view.Range(r)
+		require.NoError(t, err)
+		require.Equal(t, want, got.KVs, direction)
+	}
+}
+
+// BenchmarkOrder_ByValue sorts 100,000 keys with random values.
+func BenchmarkOrder_ByValue(b *testing.B) {
+	s, u := withKeys(b, 0)
+	random := rand.New(rand.NewPCG(1, 2))
+	for i := range 100_000 {
+		u.Put(numbered(i), fmt.Appendf(nil, "%016x", random.Uint64()), 0)
+		u.End()
+	}
+	view := commit(b, s, u)
+	r := everything(0)
+	r.SortTarget, r.SortOrder, r.Limit = etcdserverpb.RangeRequest_VALUE, etcdserverpb.RangeRequest_ASCEND, 10
+	for b.Loop() {
+		l, err := view.List(r, 64<<20)
+		require.NoError(b, err)
+		l.Close()
+	}
+}
