@@ -97,7 +97,7 @@ func (r *Core) send(messages []*raftpb.Message) {
 
 // noteNeeded takes firstNeeded from a heartbeat. Leaders of upstream and of earlier versions send 0.
 func (r *Core) noteNeeded(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgHeartbeat && m.GetTerm() >= r.tenure.term {
+	if m.GetType() == raftpb.MsgHeartbeat && m.GetTerm() >= r.c.Node.Status().Term {
 		r.firstNeeded = m.GetIndex()
 	}
 }
