@@ -90,9 +90,10 @@ func (s *appends) age(now time.Duration) time.Duration {
 }
 
 // syncsInPlace reports whether the loop may wait for a sync. A leader with followers must not: if its disk stalls, it
-// must send heartbeats, commit with the disks of the followers, and transfer its leadership. A new leader counts from its first tick.
+// must send heartbeats, commit with the disks of the followers, and transfer its leadership. Learners count from the next tick.
 func (r *Core) syncsInPlace() bool {
-	return r.stages.InPlace() && r.appends.lastSync <= slowSync && len(r.progress) <= 1
+	leadsOthers := len(r.progress) > 1 || !r.c.Node.IsSoleVoter() && r.c.Node.Status().IsLeader
+	return r.stages.InPlace() && r.appends.lastSync <= slowSync && !leadsOthers
 }
 
 // appendInStage passes tasks to the append goroutine.

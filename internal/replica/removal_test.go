@@ -56,6 +56,8 @@ func TestRemoval_IsAppliedWhenItsCommitIsOnDisk(t *testing.T) {
 	}, stages)
 	fromTwo := func(kind raftpb.MessageType, index uint64) {
 		t.Helper()
+		core.WriteLog(stages.appends) // the leader has the entries on disk first
+		stages.appends = nil
 		require.NoError(t, core.Receive(&raftpb.Message{Type: kind.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(1), Index: proto.Uint64(index)}))
 		require.NoError(t, core.Turn())
 	}

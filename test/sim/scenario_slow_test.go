@@ -49,3 +49,11 @@ func TestLeader_WithAStalledDiskTransfersItsLeadership(t *testing.T) {
 	require.True(t, c.all[2].core.Status().IsLeader || c.all[3].core.Status().IsLeader)
 	require.Zero(t, done.failed.Load())
 }
+
+func TestLeader_SyncsOnTheAppendStageBeforeItsFirstTick(t *testing.T) {
+	c := newSites(t, 3, false)
+	leader, id := c.elect(1), uint64(1000)
+	leader.stalled = true
+	require.EqualValues(t, 1, c.put(c.all[2], &id, 1, 1).n.Load())
+	require.NotEmpty(t, leader.s.appends, "a stalled sync in the loop would block the first tick, too")
+}
