@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/raft"
@@ -94,4 +95,35 @@ func TestBarrier_TimesOut(t *testing.T) {
 	require.True(t, r.release(7), "the other is still there")
 	require.Equal(t, told{n: 1}, late)
 	require.Empty(t, r.barred)
+}
+
+// One batch has the answer to a round, a new term, and the tick at which the round times out.
+func TestBarrier_IgnoresAnAnswerOfAnEarlierTerm(t *testing.T) {
+	core, _ := follower(t, nil)
+	core.c.RetryTicks = 1
+	var round []*raftpb.Entry
+	core.c.Send = func(messages []*raftpb.Message) {
+		for _, m := range messages {
+			if m.GetType() == raftpb.MsgReadIndex {
+				round = m.GetEntries()
+			}
+		}
+	}
+	receive := func(kind raftpb.MessageType, term uint64, entries []*raftpb.Entry) {
+		require.NoError(t, core.Receive(&raftpb.Message{Type: &kind, From: new(uint64(2)), To: new(uint64(1)), Term: &term, Entries: entries}))
+	}
+	var read told
+	require.NoError(t, core.Read(&read))
+	require.NoError(t, core.Turn())
+
+	receive(raftpb.MsgReadIndexResp, 1, round)
+	receive(raftpb.MsgHeartbeat, 2, nil)
+	core.Tick()
+	require.NoError(t, core.Turn())
+	require.Zero(t, read.n)
+
+	require.NoError(t, core.Turn())
+	receive(raftpb.MsgReadIndexResp, 2, round)
+	require.NoError(t, core.Turn())
+	require.Equal(t, told{n: 1}, read)
 }
