@@ -46,6 +46,14 @@ func TestLocalKV_OnlyLongReadsWaitForEachOther(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	require.Empty(t, answer)
 
+	// The records of the cancelled call survive a compaction.
+	var put pb.PutResponse
+	require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", &pb.PutRequest{Key: large.Key}, &put))
+	require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Compact", &pb.CompactionRequest{Revision: put.Header.Revision}, &pb.CompactionResponse{}))
+	for range 3 { // the loop sweeps between these writes
+		require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", large, &put))
+	}
+
 	for range cap(scans) {
 		scans.leave()
 	}
