@@ -90,8 +90,10 @@ type tenure struct {
 	keys     int32         // the number of keys, counted when revoking was set
 	revoking bool          // its revocation is pending
 	// short means that the log has, or may soon have, less than the full TTL, so a renewal needs a checkpoint.
-	// writes counts the checkpoints that may have lowered the logged TTL.
+	// lowered means that the last checkpoint passed to Apply has less than the full TTL.
+	// writes counts the checkpoints that Look has returned.
 	short   bool
+	lowered bool
 	writes  uint32
 	slotted bool // a checkpoint is scheduled, for the time in the field at
 
@@ -200,10 +202,8 @@ func (k *Keeper) Apply(changes []Change, now time.Duration) {
 			delete(k.held, c.ID)
 			heap.Remove(&k.queue, t.place)
 		case c.Kind == Checkpointed && known:
-			if c.Remaining > 0 {
-				t.short = true
-				t.writes++
-			}
+			t.lowered = c.Remaining > 0
+			t.short = t.short || t.lowered
 			k.heard(t, seconds(c.Left()))
 		}
 	}
@@ -320,10 +320,10 @@ func (k *Keeper) ConfirmLeader(now time.Duration) {
 
 // CheckpointApplied records that a checkpoint with the full TTL was applied. mark is the value that Renew returned.
 // The lease is renewed again, because the checkpoint may have taken a long time, and clients count the TTL from the
-// answer. The results are those of Renew. If another checkpoint of the lease was written meanwhile, the log may
-// again have less than the full TTL, and the lease needs another checkpoint.
+// answer. The results are those of Renew. If a lower TTL follows that checkpoint in the log, or may follow it,
+// the lease needs another checkpoint.
 func (k *Keeper) CheckpointApplied(id int64, mark uint32, now time.Duration) (ttl int64, r Renewal, next uint32) {
-	if t, known := k.held[id]; known && t.writes == mark {
+	if t, known := k.held[id]; known && t.writes == mark && !t.lowered {
 		t.short = false
 		k.heard(t, t.ttl)
 	}

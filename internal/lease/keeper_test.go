@@ -471,3 +471,19 @@ func TestRenew_MakesAnEndedLeaseTheNextToBeRevoked(t *testing.T) {
 	k.Retry(3, time.Minute)
 	require.Equal(t, []int64{1}, renewAndLook(), "the pause before a retry stays")
 }
+
+// With a slow disk, a renewal arrives while a checkpoint of its lease is being committed.
+func TestRenewal_NeedsOneCheckpointBehindAPendingOne(t *testing.T) {
+	const now = 2 * time.Second
+	low, full := Change{Lease{1, 5, 3}, Checkpointed}, Change{Lease{1, 5, 0}, Checkpointed}
+	for want, log := range map[Renewal][]Change{Renewed: {low, full}, NeedsCheckpoint: {low, full, low}} {
+		k := promoted(Pace{}, full.Lease)
+		require.Equal(t, []Lease{low.Lease}, k.Look(now, noKeys).Checkpoint)
+		k.ConfirmLeader(now)
+		_, came, mark := k.Renew(1, now)
+		require.Equal(t, NeedsCheckpoint, came)
+		k.Apply(log, now)
+		_, came, _ = k.CheckpointApplied(1, mark, now)
+		require.Equal(t, want, came)
+	}
+}
