@@ -51,6 +51,9 @@ const (
 	// If Ticked was not called for an election timeout, a renewal must first confirm the leadership. leastDoubt takes the
 	// place of an election timeout that is shorter.
 	leastDoubt = 500 * time.Millisecond
+	// candidacy is the number of election timeouts for which a member may be a candidate in one term: one for the sync of
+	// the term, and two for the votes.
+	candidacy = 3
 
 	// MostRevokedKeys limits the keys of the leases that are being revoked at the same time, because other writes wait
 	// for their deletion. A lease with more keys is revoked alone.
@@ -78,7 +81,7 @@ type Keeper struct {
 	slot      time.Duration // when the next checkpoint may be written
 	confirmed time.Duration // last confirmation of the leadership, or last timely tick
 	proven    time.Duration // last confirmation of the leadership
-	missed    time.Duration // last call of MissedTicks
+	missed    time.Duration // ticks count again after a confirmation from this time on
 }
 
 // tenure is the Keeper's record of a lease.
@@ -298,7 +301,7 @@ func (k *Keeper) Ticked(now time.Duration) {
 // MissedTicks records that raft has ticked less often than time has passed. It would then step down late, and the next leader may
 // not extend the leases by enough. So only ConfirmLeader counts, until it is called with a later time.
 func (k *Keeper) MissedTicks(now time.Duration) {
-	k.confirmed, k.missed = min(k.confirmed, k.proven), now
+	k.confirmed, k.missed = min(k.confirmed, k.proven), max(k.missed, now)
 }
 
 // mayBeReplaced reports whether no tick or barrier has confirmed the leadership for an election timeout, or for leastDoubt
@@ -308,8 +311,10 @@ func (k *Keeper) mayBeReplaced(now time.Duration) bool {
 }
 
 // DoubtLeader makes renewals wait for ConfirmLeader. It is called during a transfer of the leadership: the next
-// leader begins without an election timeout, while this one may go on ticking for two.
+// leader begins without an election timeout, while this one may go on ticking for two. The target may still win
+// after the transfer is aborted, so ticks confirm nothing until its candidacy has ended.
 func (k *Keeper) DoubtLeader(now time.Duration) {
+	k.missed = now + candidacy*k.pace.Extension
 	k.confirmed = min(k.confirmed, now-max(k.pace.Extension, leastDoubt)-1)
 }
 

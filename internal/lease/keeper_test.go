@@ -428,6 +428,18 @@ func TestRenewal_ConfirmsLeadershipAfterATransferHasBegun(t *testing.T) {
 	require.Equal(t, Renewed, came)
 }
 
+func TestRenewal_ConfirmsLeadershipWhileTheTargetOfATransferMayWin(t *testing.T) {
+	k := promoted(Pace{Extension: time.Second}, Lease{1, 60, 0})
+	k.DoubtLeader(0)
+	for at, want := range []Renewal{LeadershipUnconfirmed, LeadershipUnconfirmed, LeadershipUnconfirmed, Renewed} {
+		now := seconds(int64(at))
+		k.ConfirmLeader(now)
+		k.Ticked(now + time.Second)
+		_, came, _ := k.Renew(1, now+time.Second+1)
+		require.Equal(t, want, came, "confirmed after %v", now)
+	}
+}
+
 func TestRenewal_ConfirmsLeadershipAfterMissedTicks(t *testing.T) {
 	const ms = time.Millisecond
 	k := promoted(Pace{Extension: time.Second}, Lease{1, 60, 0})
