@@ -1,11 +1,13 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"path"
 	"strings"
 	"sync"
@@ -276,7 +278,7 @@ func (t *Transport) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 
 // receive stores a snapshot and delivers its message. It returns the status and the text of
 // the answer.
-func (t *Transport) receive(ours string, from uint64, l *link, m *raftpb.Message, body io.Reader) (int, string) {
+func (t *Transport) receive(ours string, from uint64, l *link, m *raftpb.Message, body *patient) (int, string) {
 	process := func(err error) (int, string) {
 		return http.StatusInternalServerError, fmt.Sprintf("failed to process raft message (%v)", err)
 	}
@@ -292,6 +294,7 @@ func (t *Transport) receive(ours string, from uint64, l *link, m *raftpb.Message
 	if ours != "" && ours != archiveFormat {
 		return save(fmt.Errorf("its format %q is of another version of this program", ours))
 	}
+	defer t.receptions.begin(m.GetTerm(), body)()
 	if err := t.cfg.ReceiveSnapshot(m, body, ours == ""); err != nil {
 		return save(err)
 	}
@@ -324,8 +327,8 @@ type patient struct {
 	stop    func() bool
 
 	mu     sync.Mutex
-	ended  bool // no more reads
-	closed bool // the request is over
+	ended  error // if set, all reads fail with it
+	closed bool  // the request is over
 }
 
 func newPatient(t *Transport, l *link, w http.ResponseWriter, body io.Reader) *patient {
@@ -334,15 +337,15 @@ func newPatient(t *Transport, l *link, w http.ResponseWriter, body io.Reader) *p
 	if l != nil {
 		ctx = l.ctx
 	}
-	p.stop = context.AfterFunc(ctx, p.end)
+	p.stop = context.AfterFunc(ctx, func() { p.end(errEnded) })
 	return p
 }
 
-// end makes the current read and all later ones fail.
-func (p *patient) end() {
+// end makes the current read and all later ones fail with cause.
+func (p *patient) end(cause error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.ended = true
+	p.ended = cause
 	if !p.closed {
 		_ = p.control.SetReadDeadline(time.Now())
 	}
@@ -353,7 +356,7 @@ func (p *patient) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
-	if !p.ended {
+	if p.ended == nil {
 		_ = p.control.SetReadDeadline(time.Now().Add(p.t.timing.post))
 	}
 }
@@ -362,9 +365,9 @@ var errEnded = errors.New("peer: the sender was removed, or this member stops")
 
 func (p *patient) Read(b []byte) (int, error) {
 	p.mu.Lock()
-	if p.ended {
+	if err := p.ended; err != nil {
 		p.mu.Unlock()
-		return 0, errEnded
+		return 0, err
 	}
 	err := p.control.SetReadDeadline(time.Now().Add(p.t.timing.bulk))
 	p.mu.Unlock()
@@ -373,6 +376,11 @@ func (p *patient) Read(b []byte) (int, error) {
 	}
 	n, err := p.body.Read(b)
 	p.took(n)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		p.mu.Lock()
+		err = cmp.Or(p.ended, err)
+		p.mu.Unlock()
+	}
 	return n, err
 }
 

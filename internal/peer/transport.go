@@ -33,6 +33,7 @@ type Transport struct {
 	running        sync.WaitGroup
 	streams, posts *http.Client
 	bulk           *http.Client
+	receptions     receptions
 
 	links                        atomic.Pointer[map[uint64]*link] // replaced, never changed
 	urls                         atomic.Pointer[string]           // the own peer URLs as headers have them

@@ -1,0 +1,48 @@
+package peer
+
+import (
+	"errors"
+	"io"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+func TestSnapshot_OnlyALaterTermInterruptsAStalledTransfer(t *testing.T) {
+	a, b, c := start(t, 1, listen(t)), start(t, 2, listen(t)), start(t, 3, listen(t))
+	introduce(t, a, b, c)
+	soon(t, func() bool { return a.link(2).takesSnapshots() && c.link(2).takesSnapshots() })
+	stalled := newContent(1, io.EOF)
+	stalled.gate = make(chan struct{})
+	defer close(stalled.gate)
+	a.open = func(*raftpb.Message) (io.ReadCloser, error) { return stalled, nil }
+	c.open = func(*raftpb.Message) (io.ReadCloser, error) { return newContent(1, io.EOF), nil }
+	var busy, superseded atomic.Bool
+	b.receive = func(_ *raftpb.Message, r io.Reader) error {
+		if busy.Swap(true) {
+			return errors.New("another snapshot is being received")
+		}
+		defer busy.Store(false)
+		_, err := io.Copy(io.Discard, r)
+		superseded.CompareAndSwap(false, errors.Is(err, errSuperseded))
+		return err
+	}
+	send := func(n *node, from, term uint64) {
+		m := snapOf(from, 2, 9)
+		m.Term = &term
+		n.Send([]*raftpb.Message{m})
+	}
+	send(a, 1, 4)
+	soon(t, busy.Load)
+
+	send(c, 3, 3)
+	soon(t, func() bool { return c.sentFail.Load() == 1 })
+	require.False(t, superseded.Load())
+
+	send(c, 3, 5)
+	soon(t, func() bool { return c.sentOK.Load()+c.sentFail.Load() == 2 })
+	require.EqualValues(t, 1, c.sentOK.Load())
+	require.True(t, superseded.Load())
+}
