@@ -127,8 +127,15 @@ type checkpoint struct {
 	offered int64  // tick at which it was offered
 	pause   int64  // tick before which no other copy is made
 	wait    int64  // ticks of the last pause; 0 after a success
-	// catchingUp is the member that got the last snapshot, until it is nearly up to date; 0 for none.
-	catchingUp uint64
+	// catchingUp has the members that got a snapshot, until they are nearly up to date.
+	catchingUp []receiver
+}
+
+// receiver is a member that got a snapshot.
+type receiver struct {
+	id     uint64
+	index  uint64 // last entry that it has, by the snapshot or from the log
+	active int64  // last tick at which it was active
 }
 
 // failed delays the next copy. The delay doubles with each consecutive failure, within [least, most] ticks.
@@ -179,11 +186,14 @@ func (r *Core) copied(c *copied) {
 // kept.
 func (r *Core) snapshotSent(s snapshotSent) {
 	r.c.Node.ReportSnapshot(s.to, s.ok)
+	got := receiver{id: s.to, active: r.now}
 	if s.to == r.c.Node.Receiver() {
+		got.index = r.copy.index
 		r.discard()
 	}
+	r.copy.catchingUp = slices.DeleteFunc(r.copy.catchingUp, func(c receiver) bool { return c.id == s.to })
 	if s.ok {
-		r.copy.wait, r.copy.catchingUp = 0, s.to
+		r.copy.wait, r.copy.catchingUp = 0, append(r.copy.catchingUp, got)
 	} else {
 		r.copy.failed(r.now, r.c.RetryTicks, r.c.RequestTicks)
 	}

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
@@ -20,6 +22,8 @@ const (
 	absentShare = 4
 	// pinnedBytes limits the log while a snapshot is being sent, and while its receiver catches up.
 	pinnedBytes = 512 << 20
+	// receiverTimeouts is for how many request timeouts the log is kept for a silent member that got a snapshot.
+	receiverTimeouts = 4
 	// trimSteps lets the entries for a follower exceed their limit, until 1/trimSteps of them can be dropped.
 	trimSteps = 16
 )
@@ -27,17 +31,17 @@ const (
 // trim drops applied entries from memory.
 func (r *Core) trim() {
 	node := r.c.Node
-	if node.Pinned() != 0 && node.LogBytes() > pinnedBytes {
+	if node.Pinned() != 0 && node.Pinned() < node.Excess(pinnedBytes) {
 		r.c.Logger.Warn("giving up snapshot: retained raft log is too large", zap.Int64("bytes", node.LogBytes()))
 		node.LetGo()
 	}
 	old := max(max(node.Droppable(), KeptEntries)-KeptEntries, node.Excess(keptBytes))
 	upTo := old
 	if node.Status().IsLeader {
-		r.firstNeeded = r.droppableForAll(old) + 1
+		r.firstNeeded = min(r.droppableForAll(old), r.droppableForReceivers(old)) + 1
 		upTo = min(old, r.firstNeeded-1)
 	} else {
-		r.copy.catchingUp = 0
+		r.copy.catchingUp = nil
 		if r.firstNeeded != 0 {
 			upTo = min(old, max(r.firstNeeded-1, node.Excess(followerBytes)))
 		}
@@ -49,26 +53,45 @@ func (r *Core) trim() {
 }
 
 // droppableForAll returns the last entry that a leader need not keep for any member. The entries after old are
-// kept in any case. If the receiver of a snapshot has caught up, droppableForAll resets copy.catchingUp.
+// kept in any case.
 func (r *Core) droppableForAll(old uint64) uint64 {
 	node := r.c.Node
-	upTo, catchingUp := node.Droppable(), node.Pinned() != 0
+	upTo := node.Droppable()
 	for _, p := range r.progress {
 		switch {
 		case p.Match >= old:
 			upTo = min(upTo, p.Match)
 		case !p.Active:
 			upTo = min(upTo, r.droppableWithout(p))
-		case p.ID == r.copy.catchingUp && p.Match >= node.Excess(pinnedBytes):
-			// Without the entries that were written during its snapshot, the member would need the next one at once.
-			upTo, catchingUp = min(upTo, p.Match), true
 		default:
 			upTo = min(upTo, max(p.Match, node.Excess(followerBytes)))
 		}
 	}
-	if !catchingUp {
-		r.copy.catchingUp = 0
+	return upTo
+}
+
+// droppableForReceivers returns the last entry that need not be kept for the members that got a snapshot. Without
+// the entries that were written meanwhile, they would need the next snapshot at once. It removes a member from
+// copy.catchingUp if the member has reached old, lacks too much, or has been silent for too long.
+func (r *Core) droppableForReceivers(old uint64) uint64 {
+	node := r.c.Node
+	upTo, remaining := node.Droppable(), r.copy.catchingUp[:0]
+	for _, c := range r.copy.catchingUp {
+		i := slices.IndexFunc(r.progress, func(p raft.Progress) bool { return p.ID == c.id })
+		if i < 0 {
+			continue // removed from the cluster
+		}
+		p := r.progress[i]
+		c.index = max(c.index, p.Match)
+		if p.Active {
+			c.active = r.now
+		}
+		caughtUp := p.Match >= old && node.Pinned() == 0
+		if !caughtUp && c.index >= node.Excess(pinnedBytes) && r.now <= c.active+receiverTimeouts*r.c.RequestTicks {
+			upTo, remaining = min(upTo, c.index), append(remaining, c)
+		}
 	}
+	r.copy.catchingUp = remaining
 	return upTo
 }
 

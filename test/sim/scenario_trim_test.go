@@ -90,6 +90,26 @@ func TestTrim_TheReceiverOfASnapshotSurvivesABurst(t *testing.T) {
 	require.Zero(t, c.rejoin(3, leader))
 }
 
+func TestTrim_TheReceiverOfASnapshotSurvivesAShortOutage(t *testing.T) {
+	for name, test := range map[string]struct{ before, outage, snapshots int }{
+		"during the install": {0, inactiveTicks, 0},
+		"after the install":  {3, inactiveTicks, 0},
+		"long outage":        {3, 20 * inactiveTicks, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, leader, id := behind(t)
+			third := c.holdInstall()
+			c.lose = func(m *raftpb.Message) bool { return m.GetTo() == 3 && entryBytes(m) > 0 }
+			c.put(leader, id, replica.KeptEntries+100, 1)
+			third.hold = false
+			c.wait(test.before)
+			c.down[3] = true
+			c.wait(test.outage)
+			require.Equal(t, test.snapshots, c.rejoin(3, leader))
+		})
+	}
+}
+
 func TestTrim_ALongLogIsNotCopiedAtEachTick(t *testing.T) {
 	c := newSites(t, 2, true)
 	leader, id := c.elect(1), uint64(1000)
