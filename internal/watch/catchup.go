@@ -164,7 +164,7 @@ func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {
 	f := s.found
 	// Cancelled watchers must leave the list, or their events would count against the limits of the slice.
 	if !slices.Equal(f.list, served) {
-		f.list, f.index = slices.Clone(served), nil
+		f.list, f.index, f.dense = slices.Clone(served), nil, false
 	}
 	f.view, f.from, f.bytes = view, f.start(view.Revision), 0
 	h.mu.batches++

@@ -25,6 +25,7 @@ type finding struct {
 	from int64
 	// recent is set for every second slice. See start.
 	recent bool
+	dense  bool            // the watchers in list have too many keys or changes for searchSteps
 	empty  int             // consecutive slices without events
 	last   map[string]past // by key, if a watcher wants previous records
 }
@@ -103,7 +104,7 @@ func (f *finding) read(most int) (next int64, err error) {
 		groups = f.index.groups(groups[:0], key)
 		return len(groups) > 0 && failed == nil
 	}
-	next, err = f.view.Changes(f.from, sliceRevisions, sliceRead, watched, func(change *mvcc.Change) bool {
+	next, err = f.changes(watched, func(change *mvcc.Change) bool {
 		c, known = change, false
 		for _, g := range groups {
 			for _, w := range g.watchers {
@@ -119,6 +120,36 @@ func (f *finding) read(most int) (next int64, err error) {
 	return next, errors.Join(failed, err)
 }
 
+// searchSteps limits the steps in the index with which a slice begins. Reading a single revision counts as seekSteps.
+const searchSteps, seekSteps = 512, 32
+
+// changes is mvcc.View.Changes for the slice. It first asks the index for the revisions that change watched keys, and reads
+// only these. If the steps run out, it scans the history. A short history gets fewer steps, because its scan is cheap.
+func (f *finding) changes(watched func(key string) bool, fn func(*mvcc.Change) bool) (next int64, err error) {
+	room, more := sliceRead, true
+	countKey := func(key string) bool {
+		room -= len(key)
+		return watched(key)
+	}
+	countRecord := func(c *mvcc.Change) bool {
+		room -= len(c.Record)
+		more = fn(c) && more
+		return more
+	}
+	next = f.from
+	for steps := int(min(f.view.Revision-next, searchSteps)); !f.dense && steps > seekSteps; steps -= seekSteps {
+		if next, steps = f.quietUntil(next, steps); steps == 0 {
+			break
+		}
+		next, err = f.view.Changes(next, 1, room, countKey, countRecord)
+		if err != nil || !more || room <= 0 || next > f.view.Revision {
+			return next, err
+		}
+	}
+	f.dense = true
+	return f.view.Changes(next, sliceRevisions, room, watched, fn)
+}
+
 // skip extends a slice that ends before revision next, and returns the new end. If the slice has no events, the
 // index may show that the watched keys are quiet for much longer. The search takes about as long as the empty slices
 // before it, and is repeated when their number has doubled.
@@ -130,18 +161,24 @@ func (f *finding) skip(next int64) int64 {
 	if f.empty++; f.empty&(f.empty-1) != 0 {
 		return next
 	}
-	until, steps := f.view.Revision+1, f.empty*sliceRevisions
+	next, _ = f.quietUntil(next, f.empty*sliceRevisions)
+	return next
+}
+
+// quietUntil is mvcc.View.QuietUntil for all watchers that the slice serves. If the steps do not suffice, it returns from and 0.
+func (f *finding) quietUntil(from int64, steps int) (next int64, left int) {
+	next = f.view.Revision + 1
 	for _, w := range f.list {
-		if until > next && f.serves(w) {
+		if next > from && f.serves(w) {
 			key, end := w.keys()
-			quiet, left := f.view.QuietUntil(key, end, max(next, w.next), steps)
+			quiet, left := f.view.QuietUntil(key, end, max(from, w.next), steps)
 			if left == 0 {
-				return next
+				return from, 0
 			}
-			until, steps = min(until, quiet), left
+			next, steps = min(next, quiet), left
 		}
 	}
-	return max(next, until)
+	return max(from, next), steps
 }
 
 // complete adds the previous record to the event for c, if a watcher wants that record. The

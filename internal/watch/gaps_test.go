@@ -23,9 +23,10 @@ func TestCatchUp_SkipsNoEventAfterAnEmptySlice(t *testing.T) {
 		keys, gap int
 		snapshot  bool
 	}{
-		"first revision after the slice": {keys: 1},
+		"first revision after the slice": {keys: searchSteps},
 		"more keys than steps":           {keys: sliceRevisions, gap: 5},
-		"loaded index":                   {keys: 1, gap: 5, snapshot: true},
+		"loaded index":                   {keys: searchSteps, gap: 5, snapshot: true},
+		"few keys":                       {keys: 1, gap: 5, snapshot: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)

@@ -25,6 +25,9 @@ func TestCatchUp_SkipsTheValuesOfOtherKeys(t *testing.T) {
 
 func TestCatchUp_SkipsTheHistoryOfOtherKeys(t *testing.T) {
 	r := newRig(t)
+	for i := range searchSteps { // too many keys for the search with which a slice begins
+		r.update.Put(fmt.Append(nil, "p/", i), nil, 0)
+	}
 	for _, k := range []string{"p/a", "k", "other"} {
 		for range 4 * sliceRevisions {
 			r.put("other", "")
@@ -33,8 +36,8 @@ func TestCatchUp_SkipsTheHistoryOfOtherKeys(t *testing.T) {
 	}
 	r.commit()
 	s, stream := r.client(1000)
-	stream.Create(Request{Key: []byte("k"), Start: 1})
-	stream.Create(Request{Key: []byte("p/"), End: []byte("p0"), Start: 1})
+	stream.Create(Request{Key: []byte("k"), Start: 3})
+	stream.Create(Request{Key: []byte("p/"), End: []byte("p0"), Start: 3})
 	hear(s)
 	turns := 0
 	for r.hub.Next() {
@@ -42,6 +45,29 @@ func TestCatchUp_SkipsTheHistoryOfOtherKeys(t *testing.T) {
 	}
 	require.Equal(t, []string{"1@20481 p/a=v@16386", "0@36866 k=v@32771"}, hear(s))
 	require.Equal(t, 5, turns, "two slices with events, and an empty one for each gap")
+}
+
+func TestCatchUp_FindsFewChangesByTheIndex(t *testing.T) {
+	for _, changes := range []int{0, 3, searchSteps / seekSteps, searchSteps} {
+		r := newRig(t)
+		var want []int64
+		for i := range changes + 1 {
+			if i > 0 {
+				want = append(want, r.put("k", "v"))
+			}
+			for range 2 * sliceRevisions / (changes + 1) {
+				r.put("other", "")
+			}
+		}
+		r.commit()
+		s, stream := r.client(1 << 30)
+		stream.Create(Request{Key: []byte("k"), Start: 1})
+		if r.hub.Next(); changes <= 3 {
+			require.Zero(t, r.hub.Stats().Slow, "one slice is enough")
+		}
+		r.settle()
+		require.Equal(t, want, eventRevisions(s))
+	}
 }
 
 func TestCatchUp_RecentWatcherDoesNotWaitForAReplay(t *testing.T) {
