@@ -179,3 +179,19 @@ func TestCache_LatestFailsAfterARestore(t *testing.T) {
 	_, err = k.Latest(ctx)
 	require.ErrorIs(t, err, cache.ErrRestored, "the cluster has reached the revision of the cache again")
 }
+
+func TestCache_LatestAsksNoOtherWatchForProgress(t *testing.T) {
+	c, ctx := open(t)
+	other := c.Watch(ctx, "k", client.WithCreatedNotify())
+	require.True(t, next(t, other).Created)
+	k, err := cache.New(ctx, c, "p/")
+	require.NoError(t, err)
+	defer k.Close()
+	for range 5 {
+		_, err = c.Put(ctx, "k", "v")
+		require.NoError(t, err)
+		require.Len(t, next(t, other).Events, 1)
+		_, err = k.Latest(ctx)
+		require.NoError(t, err)
+	}
+}

@@ -143,7 +143,8 @@ func (l *leasing) hold(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// The metadata selects a separate stream, because a watch of a future revision stops the progress responses of its stream.
-	requests := l.c.Watch(metadata.AppendToOutgoingContext(ctx, "watch-stream", "leasing"), l.prefix, WithPrefix(), WithRev(grant.Header.Revision+1))
+	watching := metadata.AppendToOutgoingContext(ctx, "watch-stream", "leasing")
+	requests := l.c.Watch(watching, l.prefix, WithPrefix(), WithRev(grant.Header.Revision+1))
 	type renewal struct {
 		revision int64
 		err      error
@@ -168,7 +169,7 @@ func (l *leasing) hold(ctx context.Context) error {
 			l.take(ctx, id, res.Events)
 		case now := <-tick.C:
 			least = known
-			l.c.RequestProgress()
+			l.c.RequestProgressOf(watching)
 			if l.expired(now) {
 				return errors.New("client: the lease was not renewed in time")
 			}

@@ -81,6 +81,9 @@ func refusedWatch(err error) WatchChan {
 // events. A watch of a future revision delays the answer. Watches share a stream only if their contexts have the same metadata.
 func (c *Client) RequestProgress() { c.watches.requestProgress() }
 
+// RequestProgressOf is like RequestProgress, but asks only the watches with the same outgoing metadata as ctx.
+func (c *Client) RequestProgressOf(ctx context.Context) { c.watches.requestProgressOf(ctx) }
+
 // lastResponse returns the response with which a watch ends.
 func lastResponse(err error) WatchResponse {
 	var c *canceled

@@ -34,10 +34,15 @@ type watches struct {
 	}
 }
 
+// streamKey returns the key in watches.mu.streams for watches with this metadata.
+func streamKey(md metadata.MD) string {
+	return fmt.Sprintf("%q", map[string][]string(md)) // metadata.MD itself is printed without its values
+}
+
 // addLocked adds a watch to a stream that has room. It reports false if the client was closed.
 func (ws *watches) addLocked(w *watcher) bool {
 	md, _ := metadata.FromOutgoingContext(w.ctx)
-	key := fmt.Sprintf("%q", map[string][]string(md)) // metadata.MD itself is printed without its values
+	key := streamKey(md)
 	for _, s := range slices.Backward(ws.mu.streams[key]) {
 		if len(s.watchers) < maxWatchers {
 			s.addLocked(w)
@@ -66,6 +71,17 @@ func (ws *watches) requestProgress() {
 			s.progress = true
 			s.wakeSender()
 		}
+	}
+}
+
+func (ws *watches) requestProgressOf(ctx context.Context) {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	key := streamKey(md)
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for _, s := range ws.mu.streams[key] {
+		s.progress = true
+		s.wakeSender()
 	}
 }
 

@@ -117,14 +117,14 @@ func (k *Cache) Wait(ctx context.Context, revision int64) (*View, error) {
 		}
 		if again == nil {
 			// The revision may belong to a key outside the prefix. The watch reports such a revision only on request.
-			k.client.RequestProgress()
+			k.client.RequestProgressOf(onCacheStream(context.Background()))
 			again = time.NewTicker(progressPause)
 			defer again.Stop()
 		}
 		select {
 		case <-changed:
 		case <-again.C:
-			k.client.RequestProgress()
+			k.client.RequestProgressOf(onCacheStream(context.Background()))
 		case <-k.done:
 			return nil, k.err
 		case <-ctx.Done():
@@ -255,10 +255,15 @@ func (k *Cache) routineFollow(ctx context.Context) {
 	}
 }
 
+// onCacheStream selects a separate stream for the watches of caches. A watch of a future revision would stop the progress
+// responses of a shared stream, and each progress response would wake all its watches.
+func onCacheStream(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "watch-stream", "cache")
+}
+
 // follow applies changes until the watch ends.
 func (k *Cache) follow(ctx context.Context) error {
-	// The metadata selects a separate stream, because a watch of a future revision stops the progress responses of its stream.
-	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, "watch-stream", "cache"))
+	ctx, cancel := context.WithCancel(onCacheStream(ctx))
 	defer cancel()
 	for res := range mirror.NewSyncer(k.client, k.prefix, k.View().revision).SyncUpdates(ctx) {
 		if err := res.Err(); err != nil {
