@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/client"
+	"etcd.alt/internal/recipe"
 )
 
 // PriorityQueue is a queue whose items have priorities. The lowest number comes first, and items of one
@@ -51,7 +51,7 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 	err = q.s.follow(ctx, q.prefix, func(ctx context.Context) (bool, int64, error) {
 		for began, lost := time.Now(), 0; ; lost++ {
 			if lost > 1 { // after a single loss, the queue is often empty
-				backOff(ctx, time.Since(began))
+				recipe.BackOff(ctx, time.Since(began))
 			}
 			item, revision, err := q.first(ctx)
 			if err != nil || item == nil {
@@ -68,15 +68,6 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 		}
 	})
 	return value, cmp.Or(failed, err)
-}
-
-// longestBackoff limits a pause of a consumer that loses items to others.
-const longestBackoff = 500 * time.Millisecond
-
-// backOff pauses for a random time that grows with the time that the consumer has competed, or until ctx ends. All consumers
-// compete for the first item. Without pauses, each item would cost a sort and a transaction for every consumer.
-func backOff(ctx context.Context, competed time.Duration) {
-	sleep(ctx, mathrand.N(1+min(2*competed, longestBackoff)))
 }
 
 // first returns the first item. If the queue is empty, it returns nil and the revision of the read.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
+	"etcd.alt/internal/recipe"
 )
 
 // STM is software transactional memory: the view of the cluster that NewSTM passes to its apply
@@ -46,13 +48,18 @@ type STM interface {
 // without a write. The number of keys is limited by the operations that a member accepts in a
 // transaction (--max-txn-ops).
 //
+// After repeated conflicts, NewSTM pauses for up to half a second. Competing transactions commit in no particular order.
+//
 // If the answer to the commit is lost, NewSTM returns the error. The writes may still have been
 // applied, and NewSTM does not repeat them.
 func NewSTM(ctx context.Context, c *client.Client, apply func(STM) error) (*client.TxnResponse, error) {
-	for {
+	for began, conflicts := time.Now(), 0; ; conflicts++ {
+		if conflicts > 1 {
+			recipe.BackOff(ctx, time.Since(began))
+		}
 		s := &memory{ctx: ctx, client: c, reads: map[string]*client.KeyValue{}, writes: map[string]write{}}
 		err := s.run(apply)
-		if errors.Is(err, errs.Compacted) {
+		if s.compacted {
 			continue // the revision of the reads is gone
 		}
 		if err != nil {
@@ -72,12 +79,13 @@ type write struct {
 }
 
 type memory struct {
-	ctx      context.Context
-	client   *client.Client
-	revision int64 // of all reads, 0 before the first one
-	header   *client.ResponseHeader
-	reads    map[string]*client.KeyValue // nil for keys that do not exist
-	writes   map[string]write
+	ctx       context.Context
+	client    *client.Client
+	revision  int64 // of all reads, 0 before the first one
+	header    *client.ResponseHeader
+	reads     map[string]*client.KeyValue // nil for keys that do not exist
+	writes    map[string]write
+	compacted bool // a read has failed with errs.Compacted
 }
 
 // readError is the panic value that carries a read's error out of the apply function.
@@ -103,6 +111,7 @@ func (s *memory) read(key string) *client.KeyValue {
 	// Read a range, because a Leasing client may answer a single-key read with an old revision.
 	res, err := s.client.Get(s.ctx, key, client.WithRange(key+"\x00"), client.WithRev(s.revision))
 	if err != nil {
+		s.compacted = errors.Is(err, errs.Compacted)
 		panic(readError{err})
 	}
 	if s.revision == 0 {

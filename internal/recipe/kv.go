@@ -194,16 +194,20 @@ func queue(ctx context.Context, kv KV, t Ticket) (*place, error) {
 // writeKey writes the lease's key and returns its place in the queue. The write is a
 // compare-and-swap on the mod revision, so a delayed retry cannot overwrite a newer value.
 // If the comparison fails, writeKey reads the key and tries again, unless gone reports that
-// the caller has given up.
+// the caller has given up. It backs off if many calls with the lease compete.
 func writeKey(ctx context.Context, kv KV, t Ticket, gone func() error) (*place, error) {
 	p, key := prefix(t.Name), keyOf(t.Name, t.Lease)
 	seen := &mvccpb.KeyValue{} // the key does not exist
-	for {
+	for began, failed := time.Now(), 0; ; failed++ {
 		res, err := kv.Txn(ctx, &etcdserverpb.TxnRequest{
 			Compare: modified(key, seen.ModRevision),
 			Success: []*etcdserverpb.RequestOp{put(key, t.Value, t.Lease), get(oldestKey(p))},
 			Failure: []*etcdserverpb.RequestOp{get(&etcdserverpb.RangeRequest{Key: key})},
 		})
+		// The attempt after a pause probably has an old revision, so the next one follows at once.
+		if err == nil && !res.Succeeded && failed > 0 && failed%2 == 0 {
+			BackOff(ctx, time.Since(began))
+		}
 		switch {
 		case err != nil:
 			return nil, err
