@@ -124,10 +124,12 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[*client.GetResponse, e
 	return Observe(ctx, e.s.client, e.name)
 }
 
-// Observe yields the leader of the election with this name, each later leader, and each change of a
+// Observe yields the leader of the election with this name, later leaders, and the changes of a
 // leader's value. Kvs has one record, that of the leader. The sequence runs until the caller leaves
 // the loop or an error occurs, including the end of ctx. The error is the last element. Observe
 // needs no session.
+//
+// When a leadership ends, Observe continues with the current leader. So it may skip short leaderships and old values.
 func Observe(ctx context.Context, c *client.Client, name string) iter.Seq2[*client.GetResponse, error] {
 	return func(yield func(*client.GetResponse, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
