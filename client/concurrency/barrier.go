@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 
 	"etcd.alt/client"
 	"etcd.alt/internal/recipe"
@@ -88,19 +89,20 @@ func (b *DoubleBarrier) Enter(ctx context.Context) error {
 	if b.user, b.joined, err = b.s.join(ctx, b.members); err != nil {
 		return err
 	}
-	if err = b.s.follow(ctx, b.name+"/", b.tryEnter); err != nil {
+	if err = b.s.follow(ctx, b.tryEnter); err != nil {
 		b.joined = 0
 		return errors.Join(err, b.s.unuse(b.user))
 	}
 	return nil
 }
 
-// tryEnter reports whether the round has begun. It begins the round if count sessions have joined.
-func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64, err error) {
+// tryEnter reports whether the round has begun. It begins the round if count sessions have joined. The last session
+// to join sees the full count, so the others wait only for b.ready.
+func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, awaited change, err error) {
 	c := b.s.client
 	res, err := c.Txn().Then(client.OpGet(b.ready), client.OpGet(b.members+"/", client.WithPrefix(), client.WithCountOnly())).Commit(ctx)
 	if err != nil {
-		return false, 0, err
+		return false, change{}, err
 	}
 	if found := res.Responses[0].GetResponseRange().Kvs; len(found) > 0 {
 		round := found[0].CreateRevision
@@ -110,16 +112,16 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64
 			If(client.Compare(client.CreateRevision(b.ready), "=", round), client.Compare(client.CreateRevision(b.members+"/"), ">", round).WithPrefix()).
 			Then(client.OpDelete(b.ready)).Else(client.OpGet(b.ready)).Commit(ctx)
 		if err != nil {
-			return false, 0, err
+			return false, change{}, err
 		}
 		if still := over.Responses[0].GetResponseRange().GetKvs(); len(still) == 0 || still[0].CreateRevision != round {
 			return b.tryEnter(ctx) // this session or another one has deleted the key
 		}
 		b.round = round
-		return true, 0, nil
+		return true, change{}, nil
 	}
 	if res.Responses[1].GetResponseRange().Count < int64(b.count) {
-		return false, res.Header.Revision, nil
+		return false, change{b.ready, res.Header.Revision}, nil
 	}
 	// The session's own key guards the write: a delayed duplicate that arrives after Leave changes nothing.
 	own := fmt.Sprintf("%s/%x", b.members, int64(b.s.lease))
@@ -127,13 +129,13 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, revision int64
 		If(client.Compare(client.CreateRevision(b.ready), "=", 0), client.Compare(client.CreateRevision(own), "=", b.joined)).
 		Then(client.OpPut(b.ready, "")).Commit(ctx)
 	if err != nil {
-		return false, 0, err
+		return false, change{}, err
 	}
 	if opened.Succeeded {
 		b.round = opened.Header.Revision
-		return true, 0, nil
+		return true, change{}, nil
 	}
-	return false, res.Header.Revision, nil // another participant created ready first; that event wakes follow
+	return false, change{b.ready, res.Header.Revision}, nil // another participant created ready first; that event wakes follow
 }
 
 // Leave blocks until all sessions that have entered have called it, or have ended.
@@ -147,7 +149,7 @@ func (b *DoubleBarrier) Leave(ctx context.Context) error {
 		}
 		b.joined = 0
 	}
-	if err := b.s.follow(ctx, b.name+"/", b.tryLeave); err != nil {
+	if err := b.s.follow(ctx, b.tryLeave); err != nil {
 		return err
 	}
 	b.round = 0
@@ -155,14 +157,27 @@ func (b *DoubleBarrier) Leave(ctx context.Context) error {
 }
 
 // tryLeave reports whether the round is over. It ends the round if all participants have left.
-func (b *DoubleBarrier) tryLeave(ctx context.Context) (done bool, revision int64, err error) {
+//
+// Otherwise the session waits for one participant, so that a departure does not wake all sessions. It picks the first or the
+// last key at random, because participants may leave in the order of their keys.
+func (b *DoubleBarrier) tryLeave(ctx context.Context) (done bool, awaited change, err error) {
+	order := client.SortAscend
+	if rand.N(2) == 0 {
+		order = client.SortDescend
+	}
+	one := client.OpGet(b.members+"/", client.WithPrefix(), client.WithLimit(1), client.WithSort(client.SortByKey, order))
 	res, err := b.s.client.Txn().
 		If(client.Compare(client.CreateRevision(b.members+"/"), "=", 0).WithPrefix()).
 		Then(client.OpDelete(b.ready)).
-		Else(client.OpGet(b.ready)).Commit(ctx)
+		Else(client.OpGet(b.ready), one).Commit(ctx)
 	if err != nil || res.Succeeded {
-		return err == nil, 0, err
+		return err == nil, change{}, err
+	}
+	awaited = change{b.name + "/", res.Header.Revision}
+	// A key that is newer than the round may outlive it: see tryEnter.
+	if left := res.Responses[1].GetResponseRange().Kvs; len(left) > 0 && left[0].CreateRevision < b.round {
+		awaited.prefix = string(left[0].Key)
 	}
 	found := res.Responses[0].GetResponseRange().Kvs
-	return len(found) == 0 || found[0].CreateRevision != b.round, res.Header.Revision, nil
+	return len(found) == 0 || found[0].CreateRevision != b.round, awaited, nil
 }

@@ -23,15 +23,21 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// follow calls the function try until that returns done. Between calls it waits for a change under
-// prefix after the revision that try returned. It also retries after an Unavailable error, so the
+// change selects the changes of keys under prefix after a revision.
+type change struct {
+	prefix string
+	after  int64
+}
+
+// follow calls the function try until that returns done. Between calls it waits for the change
+// that try returned. It also retries after an Unavailable error, so the
 // writes of try must be idempotent. It returns ErrSessionExpired if the session ends.
-func (s *Session) follow(ctx context.Context, prefix string, try func(context.Context) (done bool, revision int64, err error)) error {
+func (s *Session) follow(ctx context.Context, try func(context.Context) (done bool, awaited change, err error)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.alive, func() { cancel(ErrSessionExpired) })()
 	for {
-		done, revision, err := try(ctx)
+		done, awaited, err := try(ctx)
 		switch {
 		case done:
 			return nil
@@ -43,7 +49,7 @@ func (s *Session) follow(ctx context.Context, prefix string, try func(context.Co
 		case err != nil:
 			return err
 		}
-		if err := s.awaitChange(ctx, prefix, revision+1); err != nil {
+		if err := s.awaitChange(ctx, awaited.prefix, awaited.after+1); err != nil {
 			return err
 		}
 	}

@@ -48,14 +48,14 @@ func (q *PriorityQueue) Enqueue(ctx context.Context, value string, priority uint
 // of the removal is unknown, the error states that the item may have been removed.
 func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 	var failed error // of take; follow must neither retry it nor replace it with the error of ctx
-	err = q.s.follow(ctx, q.prefix, func(ctx context.Context) (bool, int64, error) {
+	err = q.s.follow(ctx, func(ctx context.Context) (bool, change, error) {
 		for began, lost := time.Now(), 0; ; lost++ {
 			if lost > 1 { // after a single loss, the queue is often empty
 				recipe.BackOff(ctx, time.Since(began))
 			}
 			item, revision, err := q.first(ctx)
 			if err != nil || item == nil {
-				return false, revision, err
+				return false, change{q.prefix, revision}, err
 			}
 			var taken bool
 			if taken, failed = q.take(ctx, item); taken || failed != nil {
@@ -63,7 +63,7 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 				if ended := context.Cause(ctx); failed != nil && !errors.Is(failed, ended) {
 					failed = errors.Join(failed, ended)
 				}
-				return true, 0, nil
+				return true, change{}, nil
 			}
 		}
 	})
