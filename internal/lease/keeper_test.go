@@ -431,6 +431,7 @@ func TestRenewal_ConfirmsLeadershipAfterATransferHasBegun(t *testing.T) {
 func TestRenewal_ConfirmsLeadershipWhileTheTargetOfATransferMayWin(t *testing.T) {
 	k := promoted(Pace{Extension: time.Second}, Lease{1, 60, 0})
 	k.DoubtLeader(0)
+	k.MissedTicks(0) // must not shorten the doubt
 	for at, want := range []Renewal{LeadershipUnconfirmed, LeadershipUnconfirmed, LeadershipUnconfirmed, Renewed} {
 		now := seconds(int64(at))
 		k.ConfirmLeader(now)
@@ -497,5 +498,15 @@ func TestRenewal_NeedsOneCheckpointBehindAPendingOne(t *testing.T) {
 		k.Apply(log, now)
 		_, came, _ = k.CheckpointApplied(1, mark, now)
 		require.Equal(t, want, came)
+	}
+}
+
+// An applied checkpoint with the full TTL is not enough, because a lower one may be pending behind it.
+func TestRenewal_NeedsItsOwnCheckpointAfterALowerOne(t *testing.T) {
+	k := promoted(Pace{}, Lease{1, 5, 0})
+	for _, remaining := range []int64{3, 0} {
+		k.Apply([]Change{{Lease{1, 5, remaining}, Checkpointed}}, 0)
+		_, came, _ := k.Renew(1, 0)
+		require.Equal(t, NeedsCheckpoint, came)
 	}
 }

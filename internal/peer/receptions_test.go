@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
@@ -45,4 +46,28 @@ func TestSnapshot_OnlyALaterTermInterruptsAStalledTransfer(t *testing.T) {
 	soon(t, func() bool { return c.sentOK.Load()+c.sentFail.Load() == 2 })
 	require.EqualValues(t, 1, c.sentOK.Load())
 	require.True(t, superseded.Load())
+}
+
+func TestReceptions_WaitOnlyForEarlierTerms(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var rs receptions
+		first := &patient{closed: true}
+		end := rs.begin(4, first)
+		rs.begin(4, &patient{closed: true})()
+		require.NoError(t, first.ended)
+
+		var ended atomic.Int32
+		for _, term := range []uint64{6, 5, 7} {
+			go func() {
+				rs.begin(term, &patient{closed: true})()
+				ended.Add(1)
+			}()
+			synctest.Wait()
+		}
+		require.Zero(t, ended.Load())
+		end()
+		synctest.Wait()
+		require.EqualValues(t, 3, ended.Load())
+		require.Empty(t, rs.running)
+	})
 }

@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"etcd.alt/internal/raft"
 )
 
 func TestFirstNeeded_IgnoresHeartbeatsOfAnEarlierTerm(t *testing.T) {
@@ -15,5 +17,66 @@ func TestFirstNeeded_IgnoresHeartbeatsOfAnEarlierTerm(t *testing.T) {
 		}))
 		require.NoError(t, core.Turn())
 		require.Equal(t, step.want, core.firstNeeded)
+	}
+}
+
+// longLog returns a member with 600 applied entries of 1 MiB each. They share their memory.
+func longLog(t *testing.T) *Core {
+	t.Helper()
+	term, last, data := uint64(1), uint64(600), make([]byte, 1<<20)
+	var log []*raftpb.Entry
+	for i := range last {
+		log = append(log, &raftpb.Entry{Term: &term, Index: new(i + 1), Data: data})
+	}
+	node, err := raft.New(raft.Config{
+		ID: 1, ElectionTicks: 10, HeartbeatTicks: 1, Entries: log, Applied: last,
+		HardState: &raftpb.HardState{Term: &term, Commit: &last}, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
+	})
+	require.NoError(t, err)
+	return NewCore(Config{Node: node, RequestTicks: 70, RetryTicks: 5}, inPlace{})
+}
+
+func TestTrim_GivesUpASnapshotOnlyForTheEntriesAfterIt(t *testing.T) {
+	for index, pinned := range map[uint64]uint64{88: 0, 89: 89} {
+		core := longLog(t)
+		core.c.Node.Offer(&raftpb.SnapshotMetadata{Index: &index})
+		core.trim()
+		require.Equal(t, pinned, core.c.Node.Pinned())
+		require.LessOrEqual(t, core.c.Node.LogBytes(), int64(pinnedBytes))
+	}
+}
+
+// Members 2 and 3 got snapshots. Member 3 has reached entry 300, and each case has the progress of member 2.
+func TestTrim_TracksEachReceiver(t *testing.T) {
+	const old = 500
+	for name, c := range map[string]struct {
+		progress raft.Progress
+		failed   bool // its next snapshot fails
+		pinned   bool
+		upTo     uint64
+		tracked  int
+	}{
+		"behind the other":           {progress: raft.Progress{ID: 2, Match: 200, Active: true}, upTo: 200, tracked: 2},
+		"silent":                     {progress: raft.Progress{ID: 2, Match: 200}, upTo: 300, tracked: 1},
+		"lacks too much":             {progress: raft.Progress{ID: 2, Match: 88, Active: true}, upTo: 300, tracked: 1},
+		"no known index":             {progress: raft.Progress{ID: 2, Active: true}, upTo: 300, tracked: 1},
+		"caught up":                  {progress: raft.Progress{ID: 2, Match: old, Active: true}, upTo: 300, tracked: 1},
+		"caught up only to the copy": {progress: raft.Progress{ID: 2, Match: old, Active: true}, pinned: true, upTo: 300, tracked: 2},
+		"failed":                     {progress: raft.Progress{ID: 2, Match: 200, Active: true}, failed: true, upTo: 300, tracked: 1},
+		"removed":                    {upTo: 300, tracked: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			core := longLog(t)
+			for _, s := range []snapshotSent{{2, true}, {2, !c.failed}, {3, true}} {
+				core.snapshotSent(s)
+			}
+			if c.pinned {
+				core.c.Node.Pin()
+			}
+			core.now += receiverTimeouts*core.c.RequestTicks + 1
+			core.progress = []raft.Progress{c.progress, {ID: 3, Match: 300, Active: true}}
+			require.Equal(t, c.upTo, core.droppableForReceivers(old))
+			require.Len(t, core.copy.catchingUp, c.tracked)
+		})
 	}
 }
