@@ -51,9 +51,8 @@ const (
 	// If Ticked was not called for an election timeout, a renewal must first confirm the leadership. leastDoubt takes the
 	// place of an election timeout that is shorter.
 	leastDoubt = 500 * time.Millisecond
-	// candidacy is the number of election timeouts for which a member may be a candidate in one term: one for the sync of
-	// the term, and two for the votes.
-	candidacy = 3
+	// candidacy is the number of election timeouts for which a member may be a candidate in one term.
+	candidacy = 2
 
 	// MostRevokedKeys limits the keys of the leases that are being revoked at the same time, because other writes wait
 	// for their deletion. A lease with more keys is revoked alone.

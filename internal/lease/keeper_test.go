@@ -432,7 +432,7 @@ func TestRenewal_ConfirmsLeadershipWhileTheTargetOfATransferMayWin(t *testing.T)
 	k := promoted(Pace{Extension: time.Second}, Lease{1, 60, 0})
 	k.DoubtLeader(0)
 	k.MissedTicks(0) // must not shorten the doubt
-	for at, want := range []Renewal{LeadershipUnconfirmed, LeadershipUnconfirmed, LeadershipUnconfirmed, Renewed} {
+	for at, want := range []Renewal{LeadershipUnconfirmed, LeadershipUnconfirmed, Renewed} {
 		now := seconds(int64(at))
 		k.ConfirmLeader(now)
 		k.Ticked(now + time.Second)

@@ -94,7 +94,6 @@ type Node struct {
 	readTerm uint64
 
 	activity  activity
-	grace     grace
 	uncounted uncounted
 	ahead     uint64   // a member that has acknowledged entries which this leader has not sent
 	sending   uint64   // the receiver of a snapshot, until it has caught up to the snapshot's index
@@ -173,7 +172,6 @@ func New(c Config) (*Node, error) {
 		final:       hard.GetCommit(),
 		given:       log.last(),
 		logger:      logger,
-		grace:       grace{maxPaused: c.ElectionTicks},
 		repeats:     repeats{},
 		empties:     emptyAppends{},
 		activity:    activity{last: map[uint64]int64{}, patience: 2 * int64(c.ElectionTicks)},
@@ -194,12 +192,7 @@ func New(c Config) (*Node, error) {
 func (n *Node) Tick() {
 	n.activity.now++
 	n.reportFailed()
-	if n.pausesElection() {
-		return
-	}
-	to := n.raw.BasicStatus().LeadTransferee
 	n.raw.Tick()
-	n.extendTransfer(to)
 }
 
 // Campaign begins an election now.
@@ -215,12 +208,9 @@ func (n *Node) CampaignAlone() error {
 }
 
 // Transfer transfers leadership to a member, if this one leads. Proposals are dropped
-// meanwhile. Raft aborts the transfer after an election timeout, or after two; see extendTransfer.
+// meanwhile. Raft aborts the transfer after an election timeout.
 func (n *Node) Transfer(to uint64) {
 	if n.Status().IsLeader {
-		if to != n.id && to != n.raw.BasicStatus().LeadTransferee {
-			n.grace.match, n.grace.extended = n.match(to), false
-		}
 		n.raw.TransferLeader(to)
 	}
 }
