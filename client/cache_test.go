@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 	"etcd.alt/client/cache"
 )
@@ -194,4 +195,49 @@ func TestCache_LatestAsksNoOtherWatchForProgress(t *testing.T) {
 		_, err = k.Latest(ctx)
 		require.NoError(t, err)
 	}
+}
+
+func TestCache_LatestIgnoresTheMetadataOfCallers(t *testing.T) {
+	c, ctx := open(t)
+	k, err := cache.New(client.WithRequireLeader(ctx), c.Namespace("n/"), "p/")
+	require.NoError(t, err)
+	defer k.Close()
+	for _, ctx := range []context.Context{ctx, client.WithRequireLeader(ctx)} {
+		_, err = c.Put(ctx, "k", "v")
+		require.NoError(t, err)
+		_, err = k.Latest(ctx)
+		require.NoError(t, err)
+	}
+}
+
+// forgetfulStream drops its first progress request.
+type forgetfulStream struct {
+	grpc.ClientStream
+	dropped bool
+}
+
+func (s *forgetfulStream) SendMsg(m any) error {
+	if r, _ := m.(*etcdserverpb.WatchRequest); r.GetProgressRequest() != nil && !s.dropped {
+		s.dropped = true
+		return nil
+	}
+	return s.ClientStream.SendMsg(m)
+}
+
+func TestCache_LatestRepeatsItsProgressRequest(t *testing.T) {
+	direct, ctx := open(t)
+	forget := func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, start grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
+		s, err := start(ctx, d, cc, method, o...)
+		return &forgetfulStream{ClientStream: s}, err
+	}
+	c, err := client.New(ctx, client.Config{Endpoints: direct.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(forget)}})
+	require.NoError(t, err)
+	defer c.Close()
+	k, err := cache.New(ctx, c, "p/")
+	require.NoError(t, err)
+	defer k.Close()
+	_, err = c.Put(ctx, "k", "v")
+	require.NoError(t, err)
+	_, err = k.Latest(ctx)
+	require.NoError(t, err)
 }

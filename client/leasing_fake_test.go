@@ -2,6 +2,7 @@ package client
 
 import (
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 func TestLeasing_AMemberThatIsCutOff(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		given := make(chan struct{}, 1)
+		var asked atomic.Bool
 		f := startNear(t, func(c *received) error {
 			switch c.method {
 			case methodLeaseGrant.path:
@@ -30,8 +32,12 @@ func TestLeasing_AMemberThatIsCutOff(t *testing.T) {
 			}
 			res := &etcdserverpb.WatchResponse{Header: header(10), Created: true}
 			for {
-				if err := c.stream.RecvMsg(&etcdserverpb.WatchRequest{}); err != nil {
+				var req etcdserverpb.WatchRequest
+				if err := c.stream.RecvMsg(&req); err != nil {
 					return err
+				}
+				if req.GetProgressRequest() != nil {
+					asked.Store(true)
 				}
 				if err := c.stream.SendMsg(res); err != nil {
 					return err
@@ -44,6 +50,7 @@ func TestLeasing_AMemberThatIsCutOff(t *testing.T) {
 		defer release()
 		select {
 		case <-given:
+			require.True(t, asked.Load(), "the client requests progress")
 		case <-time.After(time.Minute):
 			t.Fatal("the lease was kept")
 		}
