@@ -96,8 +96,7 @@ func (b *DoubleBarrier) Enter(ctx context.Context) error {
 	return nil
 }
 
-// tryEnter reports whether the round has begun. It begins the round if count sessions have joined. The last session
-// to join sees the full count, so the others wait only for b.ready.
+// tryEnter reports whether the round has begun. It begins the round if count sessions have joined.
 func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, awaited change, err error) {
 	c := b.s.client
 	res, err := c.Txn().Then(client.OpGet(b.ready), client.OpGet(b.members+"/", client.WithPrefix(), client.WithCountOnly())).Commit(ctx)
@@ -120,8 +119,10 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, awaited change
 		b.round = round
 		return true, change{}, nil
 	}
-	if res.Responses[1].GetResponseRange().Count < int64(b.count) {
-		return false, change{b.ready, res.Header.Revision}, nil
+	missing := int64(b.count) - res.Responses[1].GetResponseRange().Count
+	awaited = b.arrivals(missing, res.Header.Revision)
+	if missing > 0 {
+		return false, awaited, nil
 	}
 	// The session's own key guards the write: a delayed duplicate that arrives after Leave changes nothing.
 	own := fmt.Sprintf("%s/%x", b.members, int64(b.s.lease))
@@ -135,7 +136,16 @@ func (b *DoubleBarrier) tryEnter(ctx context.Context) (done bool, awaited change
 		b.round = opened.Header.Revision
 		return true, change{}, nil
 	}
-	return false, change{b.ready, res.Header.Revision}, nil // another participant created ready first; that event wakes follow
+	return false, awaited, nil // another participant created ready first; that event wakes follow
+}
+
+// arrivals selects a change of b.ready, or the first event with which the missing sessions may all have joined. Waiting only
+// for b.ready would not suffice: the last session may die between its join and the write of that key.
+func (b *DoubleBarrier) arrivals(missing, after int64) change {
+	return change{prefix: b.name + "/", after: after, matters: func(e *client.Event) bool {
+		missing--
+		return missing <= 0 || string(e.Kv.Key) == b.ready
+	}}
 }
 
 // Leave blocks until all sessions that have entered have called it, or have ended.
@@ -173,7 +183,7 @@ func (b *DoubleBarrier) tryLeave(ctx context.Context) (done bool, awaited change
 	if err != nil || res.Succeeded {
 		return err == nil, change{}, err
 	}
-	awaited = change{b.name + "/", res.Header.Revision}
+	awaited = change{prefix: b.name + "/", after: res.Header.Revision}
 	// A key that is newer than the round may outlive it: see tryEnter.
 	if left := res.Responses[1].GetResponseRange().Kvs; len(left) > 0 && left[0].CreateRevision < b.round {
 		awaited.prefix = string(left[0].Key)

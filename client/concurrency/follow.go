@@ -3,6 +3,7 @@ package concurrency
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -27,7 +28,11 @@ func sleep(ctx context.Context, d time.Duration) {
 type change struct {
 	prefix string
 	after  int64
+	// matters, if set, is called for each event in order until it reports true. Earlier events are ignored.
+	matters func(*client.Event) bool
 }
+
+func (c change) selects(e *client.Event) bool { return c.matters == nil || c.matters(e) }
 
 // follow calls the function try until that returns done. Between calls it waits for the change
 // that try returned. It also retries after an Unavailable error, so the
@@ -49,20 +54,19 @@ func (s *Session) follow(ctx context.Context, try func(context.Context) (done bo
 		case err != nil:
 			return err
 		}
-		if err := s.awaitChange(ctx, awaited.prefix, awaited.after+1); err != nil {
+		if err := s.awaitChange(ctx, awaited); err != nil {
 			return err
 		}
 	}
 }
 
-// awaitChange blocks until a key under prefix changes at revision start or later, or start is
-// compacted.
-func (s *Session) awaitChange(ctx context.Context, prefix string, start int64) error {
+// awaitChange blocks until the change occurs, or its history is compacted.
+func (s *Session) awaitChange(ctx context.Context, awaited change) error {
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for res := range s.client.Watch(watching, prefix, client.WithPrefix(), client.WithRev(start)) {
+	for res := range s.client.Watch(watching, awaited.prefix, client.WithPrefix(), client.WithRev(awaited.after+1)) {
 		switch err := res.Err(); {
-		case len(res.Events) > 0, errors.Is(err, errs.Compacted):
+		case slices.ContainsFunc(res.Events, awaited.selects), errors.Is(err, errs.Compacted):
 			return nil
 		case err != nil:
 			return err

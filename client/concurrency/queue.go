@@ -55,7 +55,7 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 			}
 			item, revision, err := q.first(ctx)
 			if err != nil || item == nil {
-				return false, change{q.prefix, revision}, err
+				return false, change{prefix: q.prefix, after: revision}, err
 			}
 			var taken bool
 			if taken, failed = q.take(ctx, item); taken || failed != nil {
