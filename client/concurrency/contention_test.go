@@ -21,7 +21,7 @@ func TestRecipes_BackOffWhileTheyLose(t *testing.T) {
 	require.NoError(t, m.Lock(within(t)))
 	key := m.Key()
 	stm := func(ctx context.Context) error {
-		_, err := concurrency.NewSTM(ctx, c, func(s concurrency.STM) error {
+		_, err := concurrency.ContendedSTM(ctx, c, func(s concurrency.STM) error {
 			s.Put("copy", s.Get(key))
 			return nil
 		})

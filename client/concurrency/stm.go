@@ -48,15 +48,17 @@ type STM interface {
 // without a write. The number of keys is limited by the operations that a member accepts in a
 // transaction (--max-txn-ops).
 //
-// After repeated conflicts, NewSTM pauses for up to half a second. Competing transactions commit in no particular order.
+// If repeated conflicts have cost a second in failed commits, NewSTM pauses for up to half a second before each further attempt.
+// Competing transactions commit in no particular order.
 //
 // If the answer to the commit is lost, NewSTM returns the error. The writes may still have been
 // applied, and NewSTM does not repeat them.
 func NewSTM(ctx context.Context, c *client.Client, apply func(STM) error) (*client.TxnResponse, error) {
-	for began, conflicts := time.Now(), 0; ; conflicts++ {
-		if conflicts > 1 {
-			recipe.BackOff(ctx, time.Since(began))
-		}
+	return retrySTM(ctx, c, apply, contention{})
+}
+
+func retrySTM(ctx context.Context, c *client.Client, apply func(STM) error, lost contention) (*client.TxnResponse, error) {
+	for {
 		s := &memory{ctx: ctx, client: c, reads: map[string]*client.KeyValue{}, writes: map[string]write{}}
 		err := s.run(apply)
 		if s.compacted {
@@ -65,11 +67,35 @@ func NewSTM(ctx context.Context, c *client.Client, apply func(STM) error) (*clie
 		if err != nil {
 			return nil, err
 		}
+		began := time.Now()
 		res, err := s.commit()
 		if err != nil || res.Succeeded {
 			return res, err
 		}
+		lost.backOff(ctx, time.Since(began))
 	}
+}
+
+// A transaction retries at once until its failed commits have reached both limits. Even among few competitors, it may lose
+// many times in a row. Pauses would then only favour the others.
+const eagerConflicts, eagerTime = 8, time.Second
+
+// contention tracks the failed commits of a transaction. The time in the apply function does not count.
+type contention struct {
+	conflicts int
+	eager     time.Duration // in commits, until the limits were reached
+	competed  time.Duration // in commits and pauses since then
+}
+
+// backOff records a failed commit and its duration. It pauses if the limits were reached before.
+func (c *contention) backOff(ctx context.Context, commit time.Duration) {
+	if c.conflicts++; c.conflicts <= eagerConflicts || c.eager < eagerTime {
+		c.eager += commit
+		return
+	}
+	began := time.Now()
+	recipe.BackOff(ctx, c.competed+commit)
+	c.competed += commit + time.Since(began)
 }
 
 // write is a put, or a delete.
