@@ -32,7 +32,7 @@ func (s *Service) transferLeadership(ctx context.Context, to uint64) error {
 	case to == s.c.MemberID:
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.c.RequestTimeout) // longer than the election timeout, which ends the transfer
 	defer cancel()
 	s.c.Replica.Transfer(to)
 	look := time.NewTicker(transferLook)
@@ -47,9 +47,5 @@ func (s *Service) transferLeadership(ctx context.Context, to uint64) error {
 	return nil
 }
 
-const (
-	// transferTimeout bounds a transfer of leadership.
-	transferTimeout = 5 * time.Second
-	// transferLook is the time between two checks whether the target leads.
-	transferLook = 5 * time.Millisecond
-)
+// transferLook is the time between two checks whether the target leads.
+const transferLook = 5 * time.Millisecond

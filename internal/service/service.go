@@ -56,7 +56,7 @@ type Config struct {
 	// Leases is the leader's clock for leases. The state machine reports changes of leases to
 	// it.
 	Leases *lessor.Clock
-	// RequestTimeout limits requests to the leader.
+	// RequestTimeout limits requests to the leader, and the wait for a transfer of leadership.
 	RequestTimeout time.Duration
 	// Heartbeat is the time between two ticks of the replica.
 	Heartbeat time.Duration
