@@ -3,13 +3,17 @@ package sim
 import (
 	"os"
 	"regexp"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// TestPlanted runs with the bug of the patch SIM_PLANTED. The simulation that the patch names must fail within 200
-// seeds, from SIM_SEED on. Its error must match the patch's report: the patch changes the course of each seed, so
+// plantedSeeds is the number of seeds within which a planted bug must be found.
+const plantedSeeds = 200
+
+// TestPlanted runs with the bug of the patch SIM_PLANTED. The simulation that the patch names must fail within
+// plantedSeeds, from SIM_SEED on. Its error must match the patch's report: the patch changes the course of each seed, so
 // another error may be a real bug that the same seed does not meet without the patch.
 func TestPlanted(t *testing.T) {
 	path := os.Getenv("SIM_PLANTED")
@@ -20,8 +24,9 @@ func TestPlanted(t *testing.T) {
 	require.NoError(t, err)
 	header := regexp.MustCompile(`(?m)^Simulation: (member|cluster|restored)\nReport: (.+)$`).FindStringSubmatch(string(patch))
 	require.NotNil(t, header, "%s needs the lines Simulation and Report", path)
-	first := number(t, "SIM_SEED", 0)
-	for seed := first; seed < first+200 && err == nil; seed++ {
+	first, hint := number(t, "SIM_SEED", 0), seedHint(t, patch)
+	for i := uint64(0); i < plantedSeeds && err == nil; i++ {
+		seed := first + (hint+i)%plantedSeeds
 		switch header[1] {
 		case "member":
 			_, err = Run(seed, 600, nil)
@@ -31,7 +36,20 @@ func TestPlanted(t *testing.T) {
 			_, err = RunRestored(seed, nil)
 		}
 	}
-	require.Error(t, err, "200 seeds did not find the planted bug")
+	require.Error(t, err, "%d seeds did not find the planted bug", plantedSeeds)
 	require.Regexp(t, header[2], err.Error(), "the error may have another cause than the planted bug")
 	t.Logf("found: %.2000v", err)
+}
+
+// seedHint returns the number in the patch's line Hint, or 0. The search begins there and wraps around, so an outdated
+// hint only costs time.
+func seedHint(t *testing.T, patch []byte) uint64 {
+	t.Helper()
+	line := regexp.MustCompile(`(?m)^Hint: (.*)$`).FindSubmatch(patch)
+	if line == nil {
+		return 0
+	}
+	hint, err := strconv.ParseUint(string(line[1]), 10, 32)
+	require.NoError(t, err, "the line Hint needs a seed")
+	return hint
 }
