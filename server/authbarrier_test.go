@@ -112,3 +112,17 @@ func TestLaggingMember_KeepsLeasesFromADeletedUser(t *testing.T) {
 		require.EqualError(t, err, permissionDenied, what)
 	}
 }
+
+// The client needs the error before its deadline, to log in at another member.
+func TestLaggingMember_RefusesALoginBeforeItsDeadline(t *testing.T) {
+	t.Parallel() // the test mostly waits
+	members, leader, follower, c := lagging(t)
+	root := somebody{t, dial(t, members[leader]), ""}.enable()
+	here := somebody{t, dial(t, members[follower]), ""}.login("root", "r")
+	c.to.Store(members[follower].state.Data.Identity.MemberID)
+	root.addUser("bob", "pw")
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	err := here.conn.Invoke(ctx, "/etcdserverpb.Auth/Authenticate", &pb.AuthenticateRequest{Name: "root", Password: "r"}, &pb.AuthenticateResponse{})
+	require.True(t, lagged(err), "error: %v", err)
+}

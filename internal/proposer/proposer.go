@@ -130,10 +130,15 @@ func (w Waiter) Done(_ any, err error) { w <- err }
 const confirmTimeout = time.Second
 
 // CatchUp does the same as Barrier, but waits for at most half of RequestTimeout. The limit must allow for four round
-// trips: a barrier takes two at a follower, and may wait for the previous barrier. Errors:
+// trips: a barrier takes two at a follower, and may wait for the previous barrier. If ctx has a deadline, CatchUp
+// also leaves half of the remaining time, so that the client can try another member. Errors:
 // errs.TimeoutWaitAppliedIndex, those of ContextError and of Barrier.
 func (p *Proposer) CatchUp(ctx context.Context) error {
-	return p.awaitWithin(ctx, max(p.c.RequestTimeout/2, confirmTimeout), p.c.Replica.Read)
+	available := p.c.RequestTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		available = min(available, time.Until(deadline))
+	}
+	return p.awaitWithin(ctx, max(available/2, confirmTimeout), p.c.Replica.Read)
 }
 
 // Confirm blocks until a majority has confirmed the leader; see replica.Core.Confirm. It waits for at most

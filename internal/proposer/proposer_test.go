@@ -128,6 +128,24 @@ func TestCatchUp_WaitsForFourLongRoundTrips(t *testing.T) {
 	})
 }
 
+func TestCatchUp_LeavesTimeForAnotherMember(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, p *Proposer) {
+		follow(t, p, 3)
+		for timeout, want := range map[time.Duration]time.Duration{
+			1500 * time.Millisecond: confirmTimeout,
+			4 * time.Second:         2 * time.Second,
+			time.Hour:               p.c.RequestTimeout / 2,
+		} {
+			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			err := p.CatchUp(ctx)
+			cancel()
+			require.ErrorIs(t, err, errs.TimeoutWaitAppliedIndex)
+			require.Equal(t, want, time.Since(began))
+		}
+	})
+}
+
 func TestAtLeader_RetriesUntilAFinalAnswer(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, p *Proposer) {
 		answers := make(chan error, 2)
