@@ -21,14 +21,16 @@ const (
 	shortTTL = 5
 )
 
+// isLong reports whether a lease exists and has a TTL of at least shortTTL.
+func isLong(leases *lease.View, id int64) bool {
+	one, _ := leases.Get(id)
+	return one.TTL >= shortTTL
+}
+
 // forwardMerged is like forwardBatch, but may share the request with other streams.
 func (l *Lessor) forwardMerged(ctx context.Context, all []Renewal) error {
 	leases := l.c.View().Leases
-	hasLong := slices.ContainsFunc(all, func(r Renewal) bool {
-		one, _ := leases.Get(r.ID)
-		return one.TTL >= shortTTL
-	})
-	if hasLong {
+	if slices.ContainsFunc(all, func(r Renewal) bool { return isLong(leases, r.ID) }) {
 		return l.long.renew(ctx, all)
 	}
 	return l.short.renew(ctx, all)

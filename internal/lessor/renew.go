@@ -121,6 +121,27 @@ func (l *Lessor) renewBatch(ctx context.Context, all []Renewal) error {
 	return nil
 }
 
+// renewInMemory sets the TTLs of leases, and reports whether this member could renew all of them without waiting. If not,
+// the caller must renew all of them again.
+func (l *Lessor) renewInMemory(all []Renewal) bool {
+	c := l.c.Clock
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	k := l.keeperLocked()
+	if k == nil {
+		return false
+	}
+	now := c.now()
+	for i := range all {
+		r := &all[i]
+		if r.TTL, r.outcome, _ = k.Renew(r.ID, now); r.outcome != lease.Renewed {
+			return false
+		}
+	}
+	c.renewed.Add(uint64(len(all)))
+	return true
+}
+
 // renewAtOnce renews leases and reports whether this member has led in the same term throughout.
 // Leases with too low a remaining TTL in the log share one checkpoint. renewAtOnce waits only for
 // that checkpoint, and then renews all leases again. If another checkpoint of a lease was written

@@ -3,6 +3,7 @@ package lessor
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -120,6 +121,97 @@ func TestStream_SendsNoStaleAnswer(t *testing.T) {
 			require.Empty(t, s.mu.leases)
 		})
 	}
+}
+
+// holdBatches makes each forwarded batch send a channel, and wait for the TTL of its only lease on it.
+func (s *recorded) holdBatches() <-chan chan int64 {
+	batches := make(chan chan int64, 10)
+	s.l.c.RenewBatch = func(ctx context.Context, _ []string, _ []int64) ([]int64, error) {
+		result := make(chan int64)
+		batches <- result
+		select {
+		case ttl := <-result:
+			return []int64{ttl}, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return batches
+}
+
+// Two batches renew the same lease. A worker does not find it.
+func TestStream_AnswersOverlappingBatchesOnce(t *testing.T) {
+	type result struct{ batch, ttl int64 }
+	for name, c := range map[string]struct {
+		results []result
+		want    []int64
+	}{
+		"in order":           {[]result{{0, 10}, {1, 20}}, []int64{10, 20}},
+		"overtaken":          {[]result{{1, 20}, {0, 10}}, []int64{20, 20}},
+		"revoked":            {[]result{{0, 10}, {1, 0}}, []int64{10, 0}},
+		"revoked, overtaken": {[]result{{1, 0}, {0, 10}}, []int64{0, 0}},
+		"granted, overtaken": {[]result{{1, 20}, {0, 0}}, []int64{20, 20}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, _, _ := atFollower(t)
+				s.l.c.Renew = func(context.Context, []string, int64) (int64, error) { return 0, errs.LeaseNotFound }
+				held, began := s.holdBatches(), time.Now()
+				s.renew(1)
+				require.Equal(t, overlapAfter, time.Since(began))
+				s.renew(1)
+				batches := []chan int64{<-held, <-held}
+				for _, r := range c.results {
+					batches[r.batch] <- r.ttl
+					synctest.Wait()
+				}
+				require.NoError(t, s.Close(nil))
+				require.Equal(t, c.want, s.ttls[1])
+				require.Empty(t, s.slots)
+				require.Empty(t, s.mu.leases)
+			})
+		})
+	}
+}
+
+func TestStream_ReportsTheErrorOfASlowBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _ := atFollower(t)
+		s.holdBatches()
+		s.renew(1)
+		require.ErrorIs(t, s.Close(nil), errs.Timeout)
+		require.True(t, s.stopped)
+		require.Empty(t, s.ttls)
+	})
+}
+
+func TestStream_RenewsWhileACheckpointWaitsForTheDisk(t *testing.T) {
+	m := lead(t)
+	m.grant(1, 10)
+	m.grant(2, 10)
+	m.pass(3 * time.Second)
+	m.checkpointed(1)
+	m.checkpointed(2)
+	m.grant(3, shortTTL-1)
+	m.grant(4, 10)
+
+	m.disk.Lock()
+	release := sync.OnceFunc(m.disk.Unlock)
+	defer release()
+	defer time.AfterFunc(20*time.Second, release).Stop() // a stream that blocks must not hang the test
+	s, answered := m.NewStream(t.Context(), func() {}), make(chan int64, 8)
+	for _, batch := range [][]Renewal{{{ID: 1}}, {{ID: 2}, {ID: 3}}, {{ID: 4}}} {
+		require.NoError(t, s.RenewEach(batch, func(id, _ int64) error {
+			answered <- id
+			return nil
+		}))
+		require.Equal(t, 10*time.Second, m.left(batch[0].ID))
+	}
+	require.ElementsMatch(t, []int64{3, 4}, []int64{<-answered, <-answered})
+	require.Empty(t, answered, "the log lacks the full TTL of the other leases")
+	release()
+	require.NoError(t, s.Close(nil))
+	require.Len(t, answered, 2)
 }
 
 func TestStream_BlocksAtItsLimit(t *testing.T) {
