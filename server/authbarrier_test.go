@@ -54,6 +54,7 @@ func TestWaitingStream_OutlivesItsToken(t *testing.T) {
 }
 
 func TestObserve_EndsWithItsSigningKeyAtAMemberThatLagged(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	c := newIsland(t, "jwt", 3)
 	there, here, id := c.leaderAndFollower()
 	must[electionpb.CampaignResponse](here, "/v3electionpb.Election/Campaign", &electionpb.CampaignRequest{Name: []byte("l")})

@@ -449,6 +449,7 @@ func TestElection_LeaderNeedsReadPermission(t *testing.T) {
 // A member that lags asks the leader for the keys of a lease. It checks the permissions
 // for them in a state that is as new.
 func TestLaggingMember_ChecksNewKeysOfALease(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	c := newIsland(t, "simple", 3)
 	at := (leaderOf(t, c.members) + 1) % 3
 	here := somebody{t, dial(t, c.members[at]), ""}

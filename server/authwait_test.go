@@ -97,6 +97,7 @@ func TestWaitingCall_WithCachedHeadersOutlivesItsToken(t *testing.T) {
 
 // A lagging member accepts a token after a barrier. Before the put is applied, a role is added and the token expires.
 func TestWaitingCall_AtALaggingMemberOutlivesItsToken(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	c := newIsland(t, "jwt", 3)
 	leader := leaderOf(t, c.members)
 	follower := c.members[(leader+1)%3]

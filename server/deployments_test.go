@@ -173,6 +173,7 @@ func TestDeployments_StartAMember(t *testing.T) {
 }
 
 func TestMemberAdd_IsRefusedWhileAMemberHasASocket(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	c := clusterOf(t, 1)[0]
 	second := joins(t, "second", []*Config{c})
 	c.InitialCluster, c.InitialAdvertisePeerURLs = "", mustURLs("unix://peers:1")

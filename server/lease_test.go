@@ -506,6 +506,7 @@ func TestLease_ExpiresDuringACorruptAlarm(t *testing.T) {
 // A lease that a new leader grants during its takeover gets its TTL. Only the leases
 // from before get an election timeout more.
 func TestLeasesOfALeaderThatTakesOver(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	configs := steadyClusterOf(t, 3)
 	members := startAll(t, configs)
 	defer func() {

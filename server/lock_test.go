@@ -235,6 +235,7 @@ func outliving() int {
 
 // A waiting call fails while the quorum is lost. Its key must not own the lock later.
 func TestLock_LeavesTheQueueWhenTheQuorumIsBack(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	configs := clusterOf(t, 2)
 	members := startAll(t, configs)
 	conn := dial(t, members[0])

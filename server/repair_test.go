@@ -18,6 +18,7 @@ import (
 // A member whose data differs is found by default, after a compaction. A restart with --repair-corruption
 // replaces its state, whether its log has what the others have or not.
 func TestRepairCorruption_ReplacesTheState(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	for name, behind := range map[string]bool{"the log continues the state": false, "the log is behind the state": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
