@@ -101,10 +101,7 @@ func TestRenewBatchHere_ReturnsATTLOnlyIfTheLogHasIt(t *testing.T) {
 	}()
 	m.wait(func() bool { return m.left(1) == 10*time.Second })
 	m.pass(8 * time.Second)
-	c := m.c.Clock
-	c.mu.Lock()
-	c.mu.keeper.ConfirmLeader(c.now()) // raft does not tick in this test
-	c.mu.Unlock()
+	m.confirm()
 	m.disk.Unlock()
 	require.NoError(t, <-renewed)
 	require.Equal(t, []int64{0, 3600, 0}, ttls)

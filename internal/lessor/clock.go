@@ -26,6 +26,8 @@ type Clock struct {
 		// ended has a channel for each expired lease that a client wants to renew. The channel is closed when the
 		// lease is gone, when revocations are blocked, or when this member no longer leads.
 		ended map[int64]chan struct{}
+		// refills has the checkpoints of renewals that are proposed and not answered yet.
+		refills map[refillKey]*refill
 		// promoting is set while promoteLocked has released the lock. missed has the changes since then.
 		promoting bool
 		missed    []lease.Change
@@ -47,7 +49,7 @@ func NewClock(electionTimeout time.Duration, now func() time.Duration) *Clock {
 	c := &Clock{now: now, more: make(chan struct{}, 1), ttls: histogram.New(1, histogram.Doubling(ttlUnit, 24))}
 	c.pace, c.promoted = lease.Pace{Extension: electionTimeout}, sync.NewCond(&c.mu)
 	c.mu.keeper = lease.NewKeeper(c.pace)
-	c.mu.ended = map[int64]chan struct{}{}
+	c.mu.ended, c.mu.refills = map[int64]chan struct{}{}, map[refillKey]*refill{}
 	return c
 }
 

@@ -88,7 +88,7 @@ func (l *Lessor) forwardBatch(ctx context.Context, all []Renewal) error {
 	})
 }
 
-// RenewBatchHere renews leases with at most one checkpoint, and returns a TTL for each. If this member does not lead, it
+// RenewBatchHere renews leases with at most one new checkpoint, and returns a TTL for each. If this member does not lead, it
 // returns errs.NotPrimaryLessor. A lease that would delay the others gets a TTL of 0, and the caller must renew it again.
 // Such a lease is unknown, has expired, or needs another checkpoint or a confirmation of the leadership.
 func (l *Lessor) RenewBatchHere(ctx context.Context, ids []int64) ([]int64, error) {
@@ -143,8 +143,8 @@ func (l *Lessor) renewInMemory(all []Renewal) bool {
 }
 
 // renewAtOnce renews leases and reports whether this member has led in the same term throughout.
-// Leases with too low a remaining TTL in the log share one checkpoint. renewAtOnce waits only for
-// that checkpoint, and then renews all leases again. If another checkpoint of a lease was written
+// Leases with too low a remaining TTL in the log need a refill. renewAtOnce waits only for
+// these refills, and then renews all leases again. If another checkpoint of a lease was written
 // meanwhile, the caller must renew that lease again. If leads is false, the caller must renew all
 // leases again. An error concerns all leases.
 func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, err error) {
@@ -156,15 +156,12 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 		return false, nil
 	}
 	term, now, renewed, unconfirmed := k.Term(), c.now(), uint64(0), false
-	var short []lease.Lease
 	for i := range all {
 		r := &all[i]
 		r.TTL, r.outcome, r.mark = k.Renew(r.ID, now)
 		switch r.outcome {
 		case lease.Renewed:
 			renewed++
-		case lease.NeedsCheckpoint:
-			short = append(short, lease.Lease{ID: r.ID})
 		case lease.LeadershipUnconfirmed:
 			unconfirmed = true
 		}
@@ -173,23 +170,14 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 		c.mu.Unlock()
 		return l.confirmLeadership(ctx, term, all)
 	}
-	var cleared proposer.Waiter
-	if len(short) > 0 {
-		cleared = make(proposer.Waiter, 1)
-		err = l.checkpointLocked(term, short, cleared)
-	}
+	refills, err := l.refillLocked(term, all)
 	c.mu.Unlock()
 	c.renewed.Add(renewed)
-	if err != nil || len(short) == 0 {
+	if err != nil || len(refills) == 0 {
 		return true, err
 	}
 	l.c.Replica.Kick()
-	select {
-	case err = <-cleared:
-	case <-ctx.Done():
-		return true, proposer.ContextError(ctx)
-	}
-	switch {
+	switch err := l.awaitRefills(ctx, refills, all); {
 	case errors.Is(err, errs.ProposalDropped): // another member leads
 		return false, nil
 	case err != nil:
@@ -206,7 +194,7 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 		case lease.Renewed:
 			r.TTL, r.outcome, r.mark = k.Renew(r.ID, now)
 		case lease.NeedsCheckpoint:
-			if r.TTL, r.outcome, r.mark = k.CheckpointApplied(r.ID, r.mark, now); r.outcome == lease.Renewed {
+			if r.TTL, r.outcome, r.mark = k.Renew(r.ID, now); r.outcome == lease.Renewed {
 				c.renewed.Add(1)
 			}
 		}
