@@ -180,11 +180,12 @@ func TestKeepAlive_RetriesTheLeasesOfAStreamTogether(t *testing.T) {
 	for id := range int64(leases) {
 		require.NoError(t, s.SendMsg(&etcdserverpb.LeaseKeepAliveRequest{ID: id + 1}))
 	}
-	for id := range int64(leases) {
-		var renewed etcdserverpb.LeaseKeepAliveResponse
-		require.NoError(t, s.RecvMsg(&renewed))
-		require.Equal(t, id+1, renewed.ID)
+	answered := map[int64]bool{}
+	for range leases {
+		answered[nextRenewal(t, s).ID] = true
 	}
+	require.Len(t, answered, leases)
+	require.NoError(t, r.p.retriers.Acquire(r.ctx, mostAlone), "the retries have released their slots")
 	require.Greater(t, most.Load(), int64(1))
 }
 

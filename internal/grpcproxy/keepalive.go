@@ -9,13 +9,11 @@ import (
 	"sync/atomic"
 
 	"go.uber.org/zap"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"etcd.alt/api/errs"
-	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/rpc"
 )
 
@@ -39,10 +37,7 @@ func newRenewals(p *Proxy) *renewals {
 	return r
 }
 
-// mostAtOnce bounds the renewals in flight for one client stream.
-const mostAtOnce = 1024
-
-// serve serves a client's stream. It renews the leases of all requests that have arrived, and answers in their order.
+// serve serves a client's stream.
 func (rs *renewals) serve(ctx context.Context, s *rpc.Stream) error {
 	if !rs.add(s) {
 		return status.Error(errs.Status(errs.Stopped))
@@ -51,73 +46,10 @@ func (rs *renewals) serve(ctx context.Context, s *rpc.Stream) error {
 	from := originOf(s.Conn(), s.EachMetadata)
 	r := rs.join(from)
 	defer rs.leave(from.identity, r)
-	for {
-		var all []*renewal
-		for len(all) == 0 || len(all) < mostAtOnce && s.Ready() {
-			request, err := s.Recv()
-			if errors.Is(err, io.EOF) && len(all) > 0 {
-				break // the next Recv returns io.EOF again
-			}
-			if errors.Is(err, io.EOF) {
-				return rs.reason()
-			}
-			if err != nil {
-				return err
-			}
-			var m etcdserverpb.LeaseKeepAliveRequest
-			if err := m.UnmarshalVT(request); err != nil {
-				return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
-			}
-			all = append(all, r.ask(m.ID))
-		}
-		if err := r.answer(ctx, s, all); err != nil {
-			return err
-		}
+	if err := r.serveStream(ctx, s); !errors.Is(err, io.EOF) {
+		return err
 	}
-}
-
-// mostAlone bounds the renewals of a client stream that are repeated in advance after the shared stream has failed.
-// It also bounds them in the whole proxy, because a member closes a connection that cancels too many streams.
-const mostAlone = 256
-
-// answer sends the answers to renewals in their order, until one has failed.
-func (r *renewer) answer(ctx context.Context, s *rpc.Stream, all []*renewal) error {
-	var retrying sync.WaitGroup
-	defer retrying.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for i := range all {
-		answer, err := all[i].wait(ctx)
-		if err == errShared {
-			// Each attempt may wait for a member that hangs, so the following renewals must not wait for this one.
-			for k, shared := range all[i:min(i+mostAlone, len(all))] {
-				if k > 0 && !r.p.ahead.TryAcquire(1) {
-					break
-				}
-				own := &renewal{done: make(chan struct{})}
-				all[i+k] = own
-				retrying.Go(func() {
-					if k > 0 {
-						defer r.p.ahead.Release(1)
-					}
-					answer, err := shared.wait(ctx)
-					if err == errShared {
-						answer, err = r.alone(ctx, shared.id)
-					}
-					finish([]*renewal{own}, answer, err)
-				})
-			}
-			answer, err = all[i].wait(ctx)
-		}
-		if err != nil {
-			return err
-		}
-		r.p.sawRevision(revisionOf(answer))
-		if err := s.Send(answer); err != nil {
-			return err
-		}
-	}
-	return nil
+	return rs.reason()
 }
 
 func (rs *renewals) add(s *rpc.Stream) bool {
@@ -201,33 +133,12 @@ type renewer struct {
 // arrived.
 type turns struct{ sent, next []*renewal }
 
-// renewal is one request of a client.
-type renewal struct {
-	id     int64
-	done   chan struct{} // closed when answer or err is set
-	answer raw
-	err    error
-}
-
-// errShared is the error of renewals on a shared stream that has failed. Each of them is repeated on a stream of
-// its own, because a single one of them may have caused the failure.
-var errShared = errors.New("the shared stream has ended")
-
 // errSilent is the error of a stream whose member does not answer.
 var errSilent = errors.New("the member does not answer")
 
-func (one *renewal) wait(ctx context.Context) (raw, error) {
-	select {
-	case <-one.done:
-		return one.answer, one.err
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-// ask requests the renewal of a lease.
-func (r *renewer) ask(id int64) *renewal {
-	one := &renewal{id: id, done: make(chan struct{})}
+// ask requests a renewal. Later the renewer calls its method finish or retry.
+func (r *renewer) ask(one *renewal) {
+	id := one.id
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := r.mu.leases[id]
@@ -242,7 +153,6 @@ func (r *renewer) ask(id int64) *renewal {
 	if len(t.sent) == 0 {
 		r.nextLocked(id, t)
 	}
-	return one
 }
 
 // nextLocked sends the next renewal of a lease, if there is one.
@@ -281,7 +191,9 @@ func (r *renewer) routineRenew() {
 				r.out.put(renewalOf(id))
 				continue
 			}
-			finish(slices.Concat(t.sent, t.next), nil, errShared)
+			for _, one := range slices.Concat(t.sent, t.next) {
+				one.retry()
+			}
 			delete(r.mu.leases, id)
 		}
 		r.mu.Unlock()
@@ -329,7 +241,9 @@ func (r *renewer) renew() error {
 		})
 		r.mu.Lock()
 		if t := r.mu.leases[id]; t != nil {
-			finish(t.sent, answer, nil)
+			for _, one := range t.sent {
+				one.finish(answer, nil)
+			}
 			r.nextLocked(id, t)
 		}
 		r.mu.renewal.answered(len(r.mu.leases) > 0)
@@ -338,13 +252,6 @@ func (r *renewer) renew() error {
 }
 
 func renewalOf(id int64) raw { return appendUint(nil, 1, uint64(id)) }
-
-func finish(all []*renewal, answer raw, err error) {
-	for _, one := range all {
-		one.answer, one.err = answer, err
-		close(one.done)
-	}
-}
 
 // alone renews a lease on a stream of its own. After each timeout it tries another member. Any other error is
 // returned.

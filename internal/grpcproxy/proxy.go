@@ -74,7 +74,7 @@ type Proxy struct {
 	closing  sync.Once
 	closeErr error
 
-	ahead    *semaphore.Weighted // renewals that are repeated in advance; see mostAlone
+	retriers *semaphore.Weighted // goroutines that repeat renewals; see mostAlone
 	held     atomic.Int64        // bytes of calls that wait for a member
 	seen     atomic.Int64        // the highest revision in an answer; see also detectRestore
 	checks   sync.Map            // the recent check of each member address, as a func() bool; see routineCheck
@@ -96,7 +96,7 @@ func New(c Config) (*Proxy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("endpoints: %w", err)
 	}
-	p := &Proxy{config: c, logger: c.Logger, cache: newCache(), counts: newCounts(), ahead: semaphore.NewWeighted(mostAlone)}
+	p := &Proxy{config: c, logger: c.Logger, cache: newCache(), counts: newCounts(), retriers: semaphore.NewWeighted(mostAlone)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.watches, p.renewals = newWatches(p), newRenewals(p)
 	limits := c.Limits
