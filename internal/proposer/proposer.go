@@ -130,12 +130,12 @@ func (w Waiter) Done(_ any, err error) { w <- err }
 const confirmTimeout = time.Second
 
 // CatchUp does the same as Barrier, but waits for at most half of RequestTimeout. The limit must allow for four round
-// trips: a barrier takes two at a follower, and may wait for the previous barrier. If ctx has a deadline, CatchUp
-// also leaves half of the remaining time, so that the client can try another member. Errors:
+// trips: a barrier takes two at a follower, and may wait for the previous barrier. If ctx has a deadline, a follower
+// waits for half of the remaining time, but at least confirmTimeout. The client can then try another member. Errors:
 // errs.TimeoutWaitAppliedIndex, those of ContextError and of Barrier.
 func (p *Proposer) CatchUp(ctx context.Context) error {
 	available := p.c.RequestTimeout
-	if deadline, ok := ctx.Deadline(); ok {
+	if deadline, ok := ctx.Deadline(); ok && !p.c.Replica.Status().IsLeader {
 		available = min(available, time.Until(deadline))
 	}
 	return p.awaitWithin(ctx, max(available/2, confirmTimeout), p.c.Replica.Read)
