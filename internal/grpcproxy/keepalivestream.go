@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/semaphore"
@@ -36,7 +37,7 @@ type keepAliveStream struct {
 		sync.Mutex
 		pending  map[int64][]*renewal // by lease, oldest first; failed renewals stay
 		ready    []raw                // answers to send
-		failed   bool                 // a pending renewal has failed
+		failed   bool                 // a renewal has failed
 		retries  []*renewal           // renewals that wait for a stream of their own
 		retriers int                  // the number of routineRetry goroutines
 	}
@@ -47,11 +48,7 @@ type renewal struct {
 	stream *keepAliveStream
 	number uint64 // its position in the stream
 	id     int64
-
-	// stream.mu guards the result.
-	answered bool
-	answer   raw
-	err      error
+	err    error // set if it has failed; guarded by stream.mu
 }
 
 // serveStream renews the leases of a client's stream. It returns io.EOF if the requests have ended and all are answered.
@@ -123,7 +120,7 @@ func (s *keepAliveStream) take() (answers []raw, failure error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	answers, s.mu.ready = s.mu.ready, nil
-	if !s.mu.failed {
+	if !s.mu.failed || len(s.mu.pending) == 0 {
 		return answers, nil
 	}
 	var oldest *renewal
@@ -135,16 +132,17 @@ func (s *keepAliveStream) take() (answers []raw, failure error) {
 	return answers, oldest.err
 }
 
-// finish sets the result of a renewal. It does not block.
+// finish sets the result of a renewal. It does not block. An answer also serves the earlier renewals of the lease, so that
+// it does not grow stale behind their retries.
 func (one *renewal) finish(answer raw, err error) {
 	s := one.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	one.answered, one.answer, one.err = err == nil, answer, err
+	one.err = err
 	s.mu.failed = s.mu.failed || err != nil
 	queue := s.mu.pending[one.id]
-	for len(queue) > 0 && queue[0].answered {
-		s.mu.ready, queue = append(s.mu.ready, queue[0].answer), queue[1:]
+	for err == nil && len(queue) > 0 && queue[0].number <= one.number {
+		s.mu.ready, queue = append(s.mu.ready, answer), queue[1:]
 	}
 	if s.mu.pending[one.id] = queue; len(queue) == 0 {
 		delete(s.mu.pending, one.id)
@@ -160,8 +158,17 @@ func (one *renewal) retry() {
 	s := one.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(s.mu.retries) >= mostAtOnce { // answered renewals have released their slots
+		s.mu.retries = slices.DeleteFunc(s.mu.retries, s.answeredLocked)
+	}
 	s.mu.retries = append(s.mu.retries, one)
 	s.addRetrierLocked()
+}
+
+// answeredLocked reports whether a renewal has its answer.
+func (s *keepAliveStream) answeredLocked(one *renewal) bool {
+	queue := s.mu.pending[one.id]
+	return len(queue) == 0 || queue[0].number > one.number
 }
 
 // addRetrierLocked starts a routineRetry if mostAlone allows it. Each attempt may wait for a member that hangs, so the
@@ -184,6 +191,9 @@ func (s *keepAliveStream) routineRetry() {
 func (s *keepAliveStream) nextRetry() (one *renewal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for len(s.mu.retries) > 0 && s.answeredLocked(s.mu.retries[0]) {
+		s.mu.retries = s.mu.retries[1:]
+	}
 	if len(s.mu.retries) == 0 || s.ctx.Err() != nil {
 		if s.mu.retriers--; s.mu.retriers > 0 {
 			s.r.p.retriers.Release(1)

@@ -55,18 +55,20 @@ func TestKeepAliveStream_AnswersAllRequestsBeforeItEnds(t *testing.T) {
 }
 
 // Retries finish in any order.
-func TestKeepAliveStream_KeepsTheOrderOfALeaseAndOfAFailure(t *testing.T) {
+func TestKeepAliveStream_SendsNoStaleAnswerAndFailsInOrder(t *testing.T) {
 	s := &keepAliveStream{}
 	first, second, refused := &renewal{stream: s, id: 1}, &renewal{stream: s, number: 1, id: 1}, &renewal{stream: s, number: 2, id: 2}
 	s.mu.pending = map[int64][]*renewal{1: {first, second}, 2: {refused}}
 	refused.finish(nil, errs.PermissionDenied)
-	second.finish(raw("second"), nil)
 	answers, err := s.take()
 	require.NoError(t, err)
 	require.Empty(t, answers)
+	require.False(t, s.answeredLocked(first))
 
+	second.finish(raw("second"), nil)
+	require.True(t, s.answeredLocked(first))
 	first.finish(raw("first"), nil)
 	answers, err = s.take()
 	require.ErrorIs(t, err, errs.PermissionDenied)
-	require.Equal(t, []raw{raw("first"), raw("second")}, answers)
+	require.Equal(t, []raw{raw("second"), raw("second")}, answers)
 }
