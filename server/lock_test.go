@@ -196,7 +196,6 @@ func TestElections(t *testing.T) {
 // A cancelled call of Lock may still write its key. A member that stops waits for
 // that, because the clean-up reads the store.
 func TestAMemberThatStopsWaitsForItsLocks(t *testing.T) {
-	t.Parallel()
 	configs := steadyClusterOf(t, 2)
 	members := startAll(t, configs)
 	at := leaderOf(t, members)
@@ -221,7 +220,7 @@ func TestAMemberThatStopsWaitsForItsLocks(t *testing.T) {
 	require.Zero(t, outliving())
 }
 
-// outliving returns the number of goroutines that write the key of a lock. No parallel test may take locks.
+// outliving returns the number of goroutines that write the key of a lock. Its caller must not be a parallel test.
 func outliving() int {
 	stacks := make([]byte, 16<<20)
 	n := 0
