@@ -139,8 +139,11 @@ func (m *Member) newService(answers *service.Answers) *service.Service {
 		Leases:          m.leases,
 		RequestTimeout:  requestTimeout + 2*c.ElectionTimeout,
 		Heartbeat:       c.HeartbeatInterval,
-		Peers:           service.Peers{ActiveSince: m.peers.transport.ActiveSince, Mixed: m.peers.transport.Mixed, Promote: m.peers.promote, Renew: m.peers.renew, RenewBatch: m.peers.renewBatch, TimeToLive: m.peers.timeToLive},
-		StrictReconfig:  c.StrictReconfigCheck,
+		Peers: service.Peers{
+			ActiveSince: m.peers.transport.ActiveSince, Mixed: m.peers.transport.Mixed, Promote: m.peers.promote,
+			Renew: m.peers.renew, RenewBatch: m.peers.renewBatch, BatchConnections: m.peers.client.BatchConnections, TimeToLive: m.peers.timeToLive,
+		},
+		StrictReconfig: c.StrictReconfigCheck,
 		Watch: service.WatchConfig{
 			ProgressInterval: c.WatchProgressInterval,
 			ElectionTimeout:  c.ElectionTimeout,

@@ -251,7 +251,7 @@ const (
 	Renewed
 	// NeedsCheckpoint: renewed, but the log has a smaller remaining TTL, and a new leader would
 	// expire the lease too early. The caller checkpoints the full TTL (0), calls
-	// CheckpointApplied, and answers the client with the result.
+	// CheckpointApplied, and answers the client with its result, or with that of a later Renew.
 	NeedsCheckpoint
 )
 

@@ -123,7 +123,7 @@ func (c *Clock) goneLocked(id int64) <-chan struct{} {
 }
 
 // Counts has the lease counters since the start. Every member counts Granted and Revoked; only
-// the leader counts Renewed and Expired.
+// the leader counts Renewed and Expired. If a Stream repeats a slow renewal, both attempts count.
 type Counts struct {
 	Granted, Revoked, Renewed, Expired uint64
 	// TTLs has the granted TTLs. One TTLUnit stands for one second.

@@ -30,6 +30,8 @@ type Config struct {
 	TimeToLive func(ctx context.Context, urls []string, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error)
 	// RenewBatch calls RenewBatchHere at the leader. If the leader does not support that, all TTLs are 0.
 	RenewBatch func(ctx context.Context, urls []string, ids []int64) (ttls []int64, err error)
+	// BatchConnections returns how many calls of RenewBatch can run without waiting for a connection.
+	BatchConnections func() int
 	// Stop is closed when the member stops.
 	Stop <-chan struct{}
 }
@@ -37,13 +39,13 @@ type Config struct {
 // Lessor serves requests about leases. Run revokes expired ones.
 type Lessor struct {
 	c           Config
-	short, long merger // see shortTTL
+	short, long *merger // see shortTTL
 }
 
 // New returns a Lessor.
 func New(c Config) *Lessor {
 	l := &Lessor{c: c}
-	l.short.forward, l.long.forward = l.forwardBatch, l.forwardBatch
+	l.short, l.long = newMerger(l.forwardBatch, c.BatchConnections), newMerger(l.forwardBatch, c.BatchConnections)
 	return l
 }
 

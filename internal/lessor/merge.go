@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"etcd.alt/internal/lease"
 	"etcd.alt/internal/proposer"
 )
@@ -13,12 +15,14 @@ import (
 const (
 	// mergeFrom is the number of unanswered batches from which a new batch waits for the renewals of other streams.
 	mergeFrom = 4
-	// mergeDelay is the length of that wait for each unanswered batch. The merger never waits for an answer: leases could
-	// expire while earlier batches wait for the leader's log.
+	// mergeDelay is the length of that wait for each unanswered batch. While a connection is free, the merger waits for no
+	// answer: leases could expire while earlier batches wait for the leader's log.
 	mergeDelay = time.Millisecond
 	// shortTTL is the TTL in seconds below which a lease needs no checkpoints, if it is renewed after a third of its TTL.
 	// Such leases are merged separately, so that they do not wait for the checkpoints of longer leases.
 	shortTTL = 5
+	// fullWeight is the size of merger.sending. A batch acquires a fraction, because the number of connections can change.
+	fullWeight = 1 << 40
 )
 
 // isLong reports whether a lease exists and has a TTL of at least shortTTL.
@@ -38,12 +42,18 @@ func (l *Lessor) forwardMerged(ctx context.Context, all []Renewal) error {
 
 // merger merges the renewals that a follower forwards for different streams.
 type merger struct {
-	forward func(context.Context, []Renewal) error
-	mu      struct {
+	forward     func(context.Context, []Renewal) error
+	connections func() int
+	sending     *semaphore.Weighted
+	mu          struct {
 		sync.Mutex
 		open       *batch // accepts more renewals; may be nil
 		unanswered int    // batches, including those not sent yet
 	}
+}
+
+func newMerger(forward func(context.Context, []Renewal) error, connections func() int) *merger {
+	return &merger{forward: forward, connections: connections, sending: semaphore.NewWeighted(fullWeight)}
 }
 
 // batch is one request to the leader.
@@ -115,11 +125,15 @@ func (m *merger) routineSend(ctx context.Context, b *batch, ahead int) {
 		case <-ctx.Done():
 		}
 	}
+	// The batch collects renewals until it has a connection. A quarter of the connections is left to the other merger.
+	weight := fullWeight / int64(max(m.connections()*3/4, 1))
+	b.err = m.sending.Acquire(ctx, weight)
 	m.mu.Lock()
 	m.sealLocked(b)
 	m.mu.Unlock()
-	if b.err = ctx.Err(); b.err == nil {
+	if b.err == nil {
 		b.err = m.forward(ctx, b.all)
+		m.sending.Release(weight)
 	}
 	m.mu.Lock()
 	m.mu.unanswered--

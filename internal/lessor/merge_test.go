@@ -14,6 +14,8 @@ import (
 	"etcd.alt/internal/lease"
 )
 
+func connections(n int) func() int { return func() int { return n } }
+
 // startRenewal renews a lease on a new stream. The answer must have the ID as its TTL.
 func (m *leader) startRenewal(ctx context.Context, id int64) <-chan error {
 	result := make(chan error, 1)
@@ -88,7 +90,7 @@ func TestRenewEach_CancelsOnlyItsOwnPartOfABatch(t *testing.T) {
 
 func TestMerger_ReturnsErrorsWithoutDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := merger{forward: func(context.Context, []Renewal) error { return errs.NoLeader }}
+		m := newMerger(func(context.Context, []Renewal) error { return errs.NoLeader }, connections(1))
 		began := time.Now()
 		for range mergeFrom + 1 {
 			require.ErrorIs(t, m.renew(t.Context(), []Renewal{{ID: 1}}), errs.NoLeader)
@@ -101,13 +103,13 @@ func TestMerger_TheLastStreamWaitsForTheCancelledRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var ended atomic.Bool
-		m := merger{forward: func(ctx context.Context, _ []Renewal) error {
+		m := newMerger(func(ctx context.Context, _ []Renewal) error {
 			cancel()
 			<-ctx.Done()
 			synctest.Wait()
 			ended.Store(true)
 			return ctx.Err()
-		}}
+		}, connections(1))
 		require.ErrorIs(t, m.renew(ctx, []Renewal{{ID: 1}}), errs.Canceled)
 		require.True(t, ended.Load())
 	})
@@ -120,4 +122,28 @@ func TestMerger_SealsACancelledBatch(t *testing.T) {
 	m.mu.open = b
 	m.leave(b)
 	require.Nil(t, m.mu.open)
+}
+
+// The stream starts batches faster than four connections can finish them.
+func TestMerger_CollectsRenewalsWhileAllConnectionsAreBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const write = 2 * time.Second
+		s, _, _ := atFollower(t)
+		pool := make(chan struct{}, 4)
+		s.l.short.connections = connections(cap(pool))
+		s.l.c.RenewBatch = func(_ context.Context, _ []string, ids []int64) ([]int64, error) {
+			pool <- struct{}{}
+			assert.Less(t, len(pool), cap(pool), "a connection is left to the other merger")
+			time.Sleep(write)
+			<-pool
+			return ids, nil
+		}
+		for id := range int64(100) {
+			s.renew(id + 1)
+		}
+		sent := time.Now()
+		require.NoError(t, s.Close(nil))
+		require.Len(t, s.ttls, 100)
+		require.Less(t, time.Since(sent), 2*write)
+	})
 }

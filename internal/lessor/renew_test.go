@@ -78,7 +78,7 @@ func lead(t *testing.T, followers ...uint64) *leader {
 	})
 	stop := make(chan struct{})
 	p := proposer.New(proposer.Config{Replica: r, View: st.View, FirstID: 1, RequestTimeout: time.Minute, Stop: stop})
-	m.Lessor = New(Config{Clock: clock, Proposer: p, Replica: r, Heartbeat: interval, View: st.View, Mixed: m.mixed.Load, Stop: stop})
+	m.Lessor = New(Config{Clock: clock, Proposer: p, Replica: r, Heartbeat: interval, View: st.View, Mixed: m.mixed.Load, BatchConnections: connections(100), Stop: stop})
 	t.Cleanup(func() {
 		close(stop)
 		require.NoError(t, r.Close())

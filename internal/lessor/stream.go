@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/internal/lease"
 	"etcd.alt/internal/proposer"
 )
 
 const (
-	// maxDeferred limits the deferred renewals of a Stream. At the limit, RenewEach blocks.
-	maxDeferred = 10_000
+	// maxDeferred limits the deferred renewals of a Stream. At the limit, RenewEach blocks. It leaves room for a
+	// full batch beside 10,000 expired leases.
+	maxDeferred = 10_000 + lease.MostCheckpoints
 	// maxWorkers limits the goroutines of a Stream that renew single leases. At a follower, each needs a connection to the leader.
 	maxWorkers = 16
 	// overlapAfter is how long a batch may delay the next one. Without this limit, a renewal could wait for two writes to a
@@ -183,7 +185,7 @@ func (s *Stream) runBatch(waiting []prefix) error {
 			err = s.l.forwardMerged(s.ctx, all)
 		}
 		if err != nil {
-			return err
+			return s.unlessAnswered(waiting, err)
 		}
 		if waiting, err = s.answerRenewed(waiting, all); err != nil {
 			return err
@@ -194,6 +196,16 @@ func (s *Stream) runBatch(waiting []prefix) error {
 		}
 	}
 	return nil
+}
+
+// unlessAnswered returns the error of a batch, or nil if later batches have answered all its renewals.
+func (s *Stream) unlessAnswered(waiting []prefix, err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.ContainsFunc(waiting, prefix.pending) {
+		return nil
+	}
+	return err
 }
 
 // answerRenewed answers each prefix that has a TTL at its index in results, and returns the others.

@@ -185,6 +185,20 @@ func TestStream_ReportsTheErrorOfASlowBatch(t *testing.T) {
 	})
 }
 
+func TestStream_IgnoresTheErrorOfAnOvertakenBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _ := atFollower(t)
+		held := s.holdBatches()
+		s.renew(1)
+		s.renew(1)
+		<-held // it times out
+		second := <-held
+		second <- 10
+		require.NoError(t, s.Close(nil))
+		require.Equal(t, []int64{10, 10}, s.ttls[1])
+	})
+}
+
 func TestStream_RenewsWhileACheckpointWaitsForTheDisk(t *testing.T) {
 	m := lead(t)
 	m.grant(1, 10)

@@ -23,11 +23,16 @@ func (c *Client) LimitLeaseConnections(limit int) {
 		return
 	}
 	c.leases.Swap(&leasePools{limit, map[string]*http.Client{
-		pathLeasesBatch:    c.newPool(limit / 5),
+		pathLeasesBatch:    c.newPool(batchConnections(limit)),
 		pathLeases:         c.newPool(limit * 2 / 5),
 		pathLeasesInternal: c.newPool(limit * 2 / 5),
 	}}).closeIdle()
 }
+
+// BatchConnections returns the limit of the connections to one URL for batches of renewals.
+func (c *Client) BatchConnections() int { return batchConnections(c.leases.Load().limit) }
+
+func batchConnections(limit int) int { return max(limit/5, 1) }
 
 // newPool returns a copy of c.http with its own connections, at most size for each host.
 func (c *Client) newPool(size int) *http.Client {

@@ -96,6 +96,8 @@ type Peers struct {
 	TimeToLive func(ctx context.Context, urls []string, id int64, keys bool) (*etcdserverpb.LeaseTimeToLiveResponse, error)
 	// RenewBatch calls RenewBatchHere at the leader. If the leader does not support that, all TTLs are 0.
 	RenewBatch func(ctx context.Context, urls []string, ids []int64) (ttls []int64, err error)
+	// BatchConnections returns how many calls of RenewBatch can run without waiting for a connection.
+	BatchConnections func() int
 }
 
 // Service serves the methods of all gRPC services. Close stops its workers.
@@ -143,7 +145,7 @@ func New(c Config) *Service {
 	s.proposer = proposer.New(proposer.Config{Replica: c.Replica, View: c.Machine.View, FirstID: c.FirstID, RequestTimeout: c.RequestTimeout, Stop: s.stop})
 	s.lessor = lessor.New(lessor.Config{
 		Clock: c.Leases, Proposer: s.proposer, Replica: c.Replica, Heartbeat: c.Heartbeat, View: c.Machine.View, Mixed: c.Peers.Mixed,
-		Renew: c.Peers.Renew, RenewBatch: c.Peers.RenewBatch, TimeToLive: c.Peers.TimeToLive, Stop: s.stop,
+		Renew: c.Peers.Renew, RenewBatch: c.Peers.RenewBatch, BatchConnections: c.Peers.BatchConnections, TimeToLive: c.Peers.TimeToLive, Stop: s.stop,
 	})
 	s.access = access.New(access.Config{
 		View: c.Machine.View, Replica: c.Replica, Proposer: s.proposer, Users: c.Users, ClientCertAuth: c.ClientCertAuth, Audit: c.Audit, Now: c.Now,
