@@ -33,11 +33,11 @@ func (m *leader) confirm() {
 	c.mu.keeper.ConfirmLeader(c.now())
 }
 
-// renewAndCancel renews lease 1 without waiting for the log.
-func (m *leader) renewAndCancel() error {
+// renewAndCancel renews a lease without waiting for the log.
+func (m *leader) renewAndCancel(id int64) error {
 	ctx, cancel := context.WithCancel(m.t.Context())
 	cancel()
-	_, err := m.RenewHere(ctx, 1)
+	_, err := m.RenewHere(ctx, id)
 	return err
 }
 
@@ -54,32 +54,33 @@ func (m *leader) refills() (all []*refill) {
 
 func TestRefill_IsSharedAndOutlivesItsRenewals(t *testing.T) {
 	m, release := stalled(t)
-	require.ErrorIs(t, m.renewAndCancel(), errs.Canceled)
+	require.ErrorIs(t, m.renewAndCancel(1), errs.Canceled)
 	first := m.refills()[0]
-	require.ErrorIs(t, m.renewAndCancel(), errs.Canceled, "the repeated renewal must wait, too")
+	require.ErrorIs(t, m.renewAndCancel(1), errs.Canceled, "the repeated renewal must wait, too")
 	require.Same(t, first, m.refills()[0])
 	release()
 	<-first.done
-	require.NoError(t, m.renewAndCancel(), "the log has the full TTL")
+	require.NoError(t, m.renewAndCancel(1), "the log has the full TTL")
 	require.Empty(t, m.refills())
 }
 
 func TestRefill_IsNotSharedAfterALowerCheckpoint(t *testing.T) {
 	m, _ := stalled(t)
-	require.ErrorIs(t, m.renewAndCancel(), errs.Canceled)
+	require.ErrorIs(t, m.renewAndCancel(1), errs.Canceled)
 	m.pass(8 * time.Second)
-	require.ErrorIs(t, m.renewAndCancel(), errs.Canceled)
+	require.ErrorIs(t, m.renewAndCancel(1), errs.Canceled)
 	require.Len(t, m.refills(), 2)
 }
 
 func TestRefill_CountsOnlyIfAppliedInTheSameTerm(t *testing.T) {
 	m, _ := stalled(t)
-	require.ErrorIs(t, m.renewAndCancel(), errs.Canceled)
+	m.pass(2 * time.Second) // the lower checkpoint of lease 2 waits for the disk
+	require.ErrorIs(t, m.renewAndCancel(2), errs.Canceled)
 	key := m.refills()[0].keys[0]
 	for term, err := range map[uint64]error{key.term: errs.Timeout, key.term - 1: nil} {
 		f := refill{clock: m.c.Clock, keys: []refillKey{{term, key.id, key.mark}}, done: make(chan struct{})}
 		f.Done(nil, err)
-		require.ErrorIs(t, m.renewAndCancel(), errs.Canceled)
+		require.ErrorIs(t, m.renewAndCancel(2), errs.Canceled)
 	}
 }
 
