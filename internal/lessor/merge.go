@@ -15,8 +15,8 @@ import (
 const (
 	// mergeFrom is the number of unanswered batches from which a new batch waits for the renewals of other streams.
 	mergeFrom = 4
-	// mergeDelay is the length of that wait for each unanswered batch. While a connection is free, the merger waits for no
-	// answer: leases could expire while earlier batches wait for the leader's log.
+	// mergeDelay is the length of that wait for each unanswered batch. The merger waits for an answer only if its share
+	// of the connections is busy: leases could expire while earlier batches wait for the leader's log.
 	mergeDelay = time.Millisecond
 	// shortTTL is the TTL in seconds below which a lease needs no checkpoints, if it is renewed after a third of its TTL.
 	// Such leases are merged separately, so that they do not wait for the checkpoints of longer leases.

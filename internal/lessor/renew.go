@@ -190,11 +190,9 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 	}
 	now = c.now()
 	for i := range all {
-		switch r := &all[i]; r.outcome {
-		case lease.Renewed:
-			r.TTL, r.outcome, r.mark = k.Renew(r.ID, now)
-		case lease.NeedsCheckpoint:
-			if r.TTL, r.outcome, r.mark = k.Renew(r.ID, now); r.outcome == lease.Renewed {
+		r := &all[i]
+		if counted := r.outcome == lease.Renewed; counted || r.outcome == lease.NeedsCheckpoint {
+			if r.TTL, r.outcome, r.mark = k.Renew(r.ID, now); r.outcome == lease.Renewed && !counted {
 				c.renewed.Add(1)
 			}
 		}

@@ -51,7 +51,7 @@ type Stream struct {
 type deferred struct {
 	id       int64
 	answers  []Answer
-	answered int  // the number of renewals that have left answers
+	answered int  // the number of earlier renewals, which are answered
 	queued   bool // the lease has been passed to the workers
 }
 

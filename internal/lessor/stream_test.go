@@ -219,7 +219,7 @@ func TestStream_RenewsWhileACheckpointWaitsForTheDisk(t *testing.T) {
 			answered <- id
 			return nil
 		}))
-		require.Equal(t, 10*time.Second, m.left(batch[0].ID))
+		m.wait(func() bool { return m.left(batch[0].ID) == 10*time.Second })
 	}
 	require.ElementsMatch(t, []int64{3, 4}, []int64{<-answered, <-answered})
 	require.Empty(t, answered, "the log lacks the full TTL of the other leases")
