@@ -310,6 +310,7 @@ func (g *group) removeLocked(w *watcher) {
 	}
 	w.stream.apart--
 	delete(w.stream.watchers, w.id)
+	g.progressLocked(w.stream) // a progress request may have waited for w
 }
 
 func createRequest(i interest, id, start int64, notify bool) raw {
