@@ -206,7 +206,15 @@ func (g *group) notifyLocked(w *watcher, r *response) {
 }
 
 // offerLocked queues a response if the stream has room within budget (see rpc.Stream.Offer), and reports success.
+//
+// If the stream has ended, the response is dropped. The stream stays in the group until its handler returns, and its
+// watchers may have missed events. A progress response would make the client resume after those events.
 func (g *group) offerLocked(cs *clientStream, id int64, body []byte, budget int) bool {
+	select {
+	case <-cs.ended:
+		return true
+	default:
+	}
 	g.mu.buffer = framed(g.mu.buffer, id, body)
 	ok := cs.rpc.Offer(g.mu.buffer, 1, budget)
 	if !cs.touched {

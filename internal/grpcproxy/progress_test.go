@@ -7,8 +7,11 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/api/mvccpb"
 	"etcd.alt/test/bubble"
 )
 
@@ -65,4 +68,64 @@ func TestWatch_AnswersProgressAfterARefusedWatcher(t *testing.T) {
 	s.askProgress()
 	require.True(t, s.next().Canceled)
 	require.EqualValues(t, 1, s.next().Header.Revision)
+}
+
+// holdingLock calls f with the lock of the only group, and the shared watch w. A stream that f ends stays in the group
+// until f returns, as if its handler were scheduled late.
+func (s *scripted) holdingLock(w scriptedWatch, f func(*group, *shared)) {
+	synctest.Wait()
+	s.p.watches.mu.Lock()
+	g := s.p.watches.mu.groups[identity{}]
+	s.p.watches.mu.Unlock()
+	g.mu.Lock()
+	defer g.unlock()
+	f(g, g.mu.byID[w.WatchId])
+}
+
+// requireInterrupted checks that the stream ends with Unavailable, without another response.
+func (s *watchStream) requireInterrupted() {
+	s.t.Helper()
+	res := &pb.WatchResponse{}
+	err := s.RecvMsg(res)
+	require.Equal(s.t, codes.Unavailable, status.Code(err), "response: %v", res)
+}
+
+// The member's progress does not cover a watch that it has refused to resume. The client would skip that watch's events.
+func TestWatch_SendsNoProgressAfterARefusedResume(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newScripted(t)
+		s.client.ask(watchOf("k"))
+		w := s.accept()
+		require.True(t, s.client.next().Created)
+		s.client.askProgress()
+		s.holdingLock(w, func(g *group, sh *shared) {
+			g.refusedLocked(sh, &response{id: refusedID, created: true, canceled: true})
+			g.progressedLocked(&response{id: refusedID, header: header{revision: scriptHead + 1}})
+		})
+		s.client.requireInterrupted()
+	})
+}
+
+// A resumed watch repeats an incomplete response. The client would join it to the fragments that it already has.
+func TestWatch_RepeatsNoFragmentOnAnInterruptedStream(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newScripted(t)
+		s.client.ask(&pb.WatchCreateRequest{Key: []byte("k"), Fragment: true})
+		w := s.accept()
+		require.True(t, s.client.next().Created)
+		first := &pb.WatchResponse{WatchId: w.WatchId, Fragment: true,
+			Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Key: w.Key, ModRevision: scriptHead + 1}}}}
+		w.send(scriptHead+1, first)
+		require.True(t, s.client.next().Fragment)
+
+		message, err := first.MarshalVT()
+		require.NoError(t, err)
+		repeated, ok := parseResponse(message, "")
+		require.True(t, ok)
+		s.holdingLock(w, func(g *group, sh *shared) {
+			sh.watchers[0].stream.end(errBroken) // as resume does
+			g.handOutLocked(sh, &repeated)
+		})
+		s.client.requireInterrupted()
+	})
 }
