@@ -169,10 +169,12 @@ func (u *Update) Sweep(b *store.Batch, n int) (more bool, err error) {
 	}
 	front := &g.compactions[0]
 	if front.hashed {
+		u.passSurvivors(front)
 		if done, err := front.stepHash(n); err != nil || !done {
 			return front.detached == nil, err
 		}
 		u.keyspace.hashes.keep(front.hashing.result())
+		u.survivors = survivorsOf(front.hashing)
 		front.hashed, front.hashing, front.detached = false, nil, nil
 		g.written = 0
 	}

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -103,8 +102,14 @@ type hashing struct {
 	begun  bool
 	marker int64          // the revision of the marker until it is hashed; 0 for none
 	next   store.Revision // the first record of the next step
-	known  *stretch       // records above the compacted revision that are not read; nil for none
-	digest digest
+	last   int64          // the main revision of the last record that was read
+	sum    runningSum     // in a compaction, it has marks up to the compacted revision
+
+	// The records of these stretches are not read. They are in the order of their revisions, and not hashed yet.
+	known []stretch
+	// survivors, if not nil, yields more stretches before any record is read.
+	survivors *survivors
+	reuses    int // see survivors.reuses
 }
 
 // newHashing prepares to hash the view at revision. It takes no time: Publish calls it.
@@ -115,7 +120,8 @@ func (v *View) newHashing(revision int64, compaction bool) *hashing {
 // begin is the beginning of the first step.
 func (h *hashing) begin() {
 	h.begun, h.liveAt = true, h.revision
-	h.digest.sum = crc32.Checksum([]byte("key"), castagnoli)
+	h.sum.sum = crc32.Checksum([]byte("key"), castagnoli)
+	h.mark(0)
 	h.marker = h.view.keyspace.marker
 	if h.marker != 0 || h.view.anyLive(h.revision) {
 		return
@@ -157,21 +163,48 @@ func (h *hashing) step(n int) (done bool, err error) {
 	if !h.begun {
 		h.begin()
 	}
+	if h.survivors != nil {
+		if h.survivors.compare() {
+			return false, nil
+		}
+		h.known, h.survivors = append(h.survivors.unchanged(), h.known...), nil
+	}
 	window := max(hashWindow, (h.revision-h.next.Main)/hashShare)
 	end := store.Revision{Main: min(h.next.Main+window, h.revision+1)}
-	if h.known != nil {
-		end.Main = min(end.Main, h.known.from.revision+1)
+	if whole, err := h.read(end, n); !whole || err != nil {
+		return false, err
 	}
+	switch {
+	case h.next.Main >= end.Main: // a known stretch has led there
+	case h.reachesKnown(end.Main):
+		h.skipKnown(n)
+	default:
+		h.reach(end.Main)
+		h.next = end
+	}
+	return h.next.Main > h.revision, nil
+}
+
+// read hashes up to n records or known stretches from h.next on. It reports whether no record is left below end.
+func (h *hashing) read(end store.Revision, n int) (whole bool, err error) {
 	records := h.view.keyspace.store.Records(h.next, end)
 	defer records.Close()
-	for bytes := 0; records.Next(); n-- {
+	for bytes := 0; records.Next(); {
 		r := records.Revision()
 		if h.next = r; n == 0 || bytes > hashBytes {
 			return false, nil
 		}
-		h.addMarker(r.Main)
+		if h.reachesKnown(r.Main) {
+			n -= h.skipKnown(n)
+			records.SkipTo(h.next)
+			continue
+		}
+		if r.Main > h.last {
+			h.reach(r.Main)
+			h.last = r.Main
+		}
 		record, err := records.Value()
-		bytes += len(record)
+		n, bytes = n-1, bytes+len(record)
 		if err == nil {
 			err = h.add(r, records.Tombstone(), record)
 		}
@@ -182,20 +215,46 @@ func (h *hashing) step(n int) (done bool, err error) {
 	if err := records.Close(); err != nil {
 		return false, fmt.Errorf("mvcc: hash: %w", err)
 	}
-	h.addMarker(end.Main)
-	if h.known != nil && end.Main > h.known.from.revision {
-		h.digest.sum, end.Main = h.known.extend(h.digest.sum), h.known.to.revision+1
-		h.known = nil
-	}
-	h.next = end
-	return end.Main > h.revision, nil
+	return true, nil
 }
 
-// addMarker hashes the marker if it is before the revision next and was not hashed yet.
-func (h *hashing) addMarker(next int64) {
+// reachesKnown reports whether the next known stretch begins at or before a revision.
+func (h *hashing) reachesKnown(revision int64) bool {
+	return len(h.known) > 0 && h.known[0].from.revision < revision
+}
+
+// skipKnown hashes the next known stretch, and those that follow it without a gap, n at most. It returns their
+// number. All records before them must be hashed.
+func (h *hashing) skipKnown(n int) (skipped int) {
+	h.next = store.Revision{Main: h.known[0].from.revision + 1}
+	h.reach(h.next.Main)
+	for ; skipped < n && h.reachesKnown(h.next.Main); skipped++ {
+		known := h.known[0]
+		h.known = h.known[1:]
+		h.sum.addStretch(known)
+		if h.marker <= known.to.revision {
+			h.marker = 0 // the stretch includes it
+		}
+		h.mark(known.to.revision)
+		h.next.Main = known.to.revision + 1
+	}
+	return skipped
+}
+
+// reach is called when all records below the revision next are hashed, and no other. It hashes the marker if that is due.
+func (h *hashing) reach(next int64) {
 	if h.marker != 0 && h.marker < next {
-		h.digest.add(store.Revision{Main: h.marker}, false, nil)
+		h.sum.add(store.Revision{Main: h.marker}, false, nil)
 		h.marker = 0
+	}
+	h.mark(next - 1)
+}
+
+// mark keeps the state after a revision for the next compaction. Above the compacted revision, the hash includes
+// records that the next one leaves out.
+func (h *hashing) mark(revision int64) {
+	if h.compaction && revision <= h.view.Compacted {
+		h.sum.mark(revision)
 	}
 }
 
@@ -214,12 +273,12 @@ func (h *hashing) add(r store.Revision, tombstone bool, record []byte) error {
 			return nil
 		}
 	}
-	h.digest.add(r, tombstone, record)
+	h.sum.add(r, tombstone, record)
 	return nil
 }
 
 func (h *hashing) result() Hash {
-	return Hash{Hash: h.digest.sum, Revision: h.revision, Compacted: h.view.Compacted, Disputed: h.disputed, Marked: h.view.keyspace.marker != 0}
+	return Hash{Hash: h.sum.sum, Revision: h.revision, Compacted: h.view.Compacted, Disputed: h.disputed, Marked: h.view.keyspace.marker != 0}
 }
 
 // keptHashes is the number of compacted revisions with a hash in memory.
@@ -269,22 +328,4 @@ func (h *hashes) keep(one Hash) {
 	if n := len(h.mu.kept) - keptHashes; n > 0 {
 		h.mu.kept = slices.Delete(h.mu.kept, 0, n)
 	}
-}
-
-// digest is a CRC-32C of records.
-type digest struct {
-	sum uint32
-	key [18]byte // scratch buffer of add
-}
-
-// add hashes a record under the key it has in upstream's files. It returns the number of hashed bytes.
-func (d *digest) add(r store.Revision, tombstone bool, value []byte) int {
-	key := binary.BigEndian.AppendUint64(d.key[:0], uint64(r.Main))
-	key = append(key, '_')
-	key = binary.BigEndian.AppendUint64(key, uint64(r.Sub))
-	if tombstone {
-		key = append(key, 't')
-	}
-	d.sum = crc32.Update(crc32.Update(d.sum, castagnoli, key), castagnoli, value)
-	return len(key) + len(value)
 }

@@ -31,7 +31,7 @@ func TestHash_SelectsTheRecordsBelowTheCompaction(t *testing.T) {
 		4: {3, 4},       // the version of revision 2 is not live any more
 		5: {2, 3, 4, 5}, // no key is left, so the versions count that were live at the compaction
 	} {
-		want := digest{sum: crc32.Checksum([]byte("key"), castagnoli)}
+		want := runningSum{sum: crc32.Checksum([]byte("key"), castagnoli)}
 		records := s.Records(store.Revision{}, store.Revision{})
 		for records.Next() {
 			if slices.Contains(hashed, records.Revision().Main) {

@@ -1,6 +1,9 @@
 package mvcc
 
-import "sort"
+import (
+	"slices"
+	"sort"
+)
 
 // queue is a first-in-first-out list in chunks. Empty chunks are released.
 type queue[T any] struct {
@@ -43,6 +46,16 @@ func (q *queue[T]) lastOf(holds func(*T) bool) *T {
 		chunk = chunk[q.head:]
 	}
 	return &chunk[sort.Search(len(chunk)-1, func(i int) bool { return !holds(&chunk[i+1]) })]
+}
+
+// parts returns the present elements in order, in the memory of the queue. Another goroutine may read them while more
+// are pushed, until pop is called.
+func (q *queue[T]) parts() [][]T {
+	parts := slices.Clone(q.chunks)
+	if len(parts) > 0 {
+		parts[0] = parts[0][q.head:]
+	}
+	return parts
 }
 
 func (q *queue[T]) pop() T {

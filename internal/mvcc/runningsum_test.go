@@ -51,7 +51,7 @@ func TestRunningSum_GivesTheHashOfTheStore(t *testing.T) {
 		for _, c := range u.garbage.compactions {
 			read, err := view.Hash(c.revision)
 			require.NoError(t, err)
-			if want = append(want, read); c.hashing.known != nil {
+			if want = append(want, read); len(c.hashing.known) > 0 {
 				stretches++
 			}
 		}

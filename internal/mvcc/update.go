@@ -55,7 +55,8 @@ type Update struct {
 	moves       []Move   // since the last Moves
 	garbage     garbage
 	epochs      epochs
-	written     runningSum
+	written     runningSum // of all records since Load. A compaction's hash includes many records that it deletes
+	survivors   *survivors // from the hash of the last compaction, until the next hash takes them; may be nil
 	entry       []byte // scratch buffer of Save
 	inUse       int64  // bytes of the records that no compaction has made garbage
 	swept       Swept
@@ -131,7 +132,7 @@ func (u *Update) Changes() []Change {
 // Publish returns the view after all closed entries. The changes must be in the store by now.
 // Changes returns them.
 func (u *Update) Publish() *View {
-	u.written.add(u.changes)
+	u.written.addChanges(u.changes)
 	u.keyspace.cache.follow(u.inUse)
 	for i := range u.changes {
 		c := &u.changes[i]

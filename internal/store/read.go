@@ -156,6 +156,7 @@ type Cursor struct {
 	old     *pebble.Iterator // over records of format 2; nil if there are none
 	reader  *reader
 	started bool
+	seek    []byte // if not empty, Next moves to the first key that is not below it
 	err     error
 }
 
@@ -179,6 +180,10 @@ func (c *Cursor) Next() bool {
 	switch {
 	case c.err != nil:
 		return false
+	case len(c.seek) > 0:
+		key := c.seek
+		c.seek, c.started = key[:0], true
+		return c.iter.SeekGE(key)
 	case c.started:
 		return c.iter.Next()
 	}
@@ -324,6 +329,9 @@ func (r *reader) Entries(from, to Revision) *Records {
 
 // Next moves to the next record.
 func (c *Records) Next() bool { return c.nextKey() }
+
+// SkipTo makes the next call of Next move to the first record at or above a revision.
+func (c *Records) SkipTo(r Revision) { c.seek = appendEntryKey(c.seek[:0], r, false) }
 
 func (c *Records) nextKey() bool {
 	if !c.Cursor.Next() {
