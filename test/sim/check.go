@@ -83,9 +83,13 @@ type hashed struct {
 }
 
 // checkHash compares a member's hash with those of other members at the same revision and
-// compacted revision.
+// compacted revision. It compares the hash of the last compaction with the model.
 func (c *Cluster) checkHash(h *host) {
 	view := h.machine.View().Keys
+	if err := verifyCompactionHash(view, c.model); err != nil {
+		c.fail(fmt.Errorf("host %d: %w", h.id, err))
+		return
+	}
 	got, err := view.Hash(view.Revision)
 	if err != nil {
 		c.fail(fmt.Errorf("host %d: hash at revision %d: %w", h.id, view.Revision, err))

@@ -325,7 +325,7 @@ func (q *query) Done(_ any, err error) {
 	if err := verifyAt(view, q.model, view.Revision); err != nil {
 		q.err = fmt.Errorf("a read: %w", err)
 	}
-	if err := verifyHash(view, q.model, view.Revision); err != nil {
+	if err := errors.Join(verifyHash(view, q.model, view.Revision), verifyCompactionHash(view, q.model)); err != nil {
 		q.err = fmt.Errorf("a read: %w", err)
 	}
 	q.say("read at revision %d", view.Revision)

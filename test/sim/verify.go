@@ -87,6 +87,25 @@ func verifyHash(view *mvcc.View, m *Model, rev int64) error {
 	return nil
 }
 
+// verifyCompactionHash compares the hash that a member's last compaction has left with the model's. Leaders compare
+// these hashes, and members compute them without reading most records.
+func verifyCompactionHash(view *mvcc.View, m *Model) error {
+	if view.Compacted <= 0 {
+		return nil
+	}
+	h, err := view.Hash(view.Compacted)
+	switch {
+	case err != nil:
+		return fmt.Errorf("hash of the compaction at revision %d: %w", view.Compacted, err)
+	case h.Compacted == view.Compacted: // the member has restarted since, or has skipped the hash
+		return nil
+	}
+	if want := m.Hash(h.Compacted, view.Compacted, true); h.Hash != want {
+		return fmt.Errorf("the hash of the compaction from revision %d to %d is %d and must be %d", h.Compacted, view.Compacted, h.Hash, want)
+	}
+	return nil
+}
+
 // verifyAt compares all keys of a member at a revision with the model.
 func verifyAt(view *mvcc.View, m *Model, rev int64) error {
 	got, err := view.Range(&etcdserverpb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: rev})
