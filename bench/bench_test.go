@@ -204,7 +204,7 @@ func TestBudget_FindsItsRows(t *testing.T) {
 		}
 		r.Rows = append(r.Rows, one)
 	}
-	for _, id := range []string{loginBatches[0].ratioID(), loginBatches[1].ratioID(), loginBatches[2].ratioID(), authFloodReads, authFloodLogin, authNames, watchSlower, watchLater, watchDeafMemory, watchDeafP99, kubeCompact, leaseStall, wipedP99, wipedRate, backupSave, backupMemory, backupP99, backupRestore, backupRestoreMemory, pageMany, pagesMany, listsMany, deafClients, probesMany, longestMany, countMany, residentMany, restartClean, restartKill} {
+	for _, id := range []string{loginBatches[0].ratioID(), loginBatches[1].ratioID(), loginBatches[2].ratioID(), authFloodReads, authFloodLogin, authNames, watchSlower, watchLater, watchDeafMemory, watchDeafP99, kubeCompact, kubeRecompact, leaseStall, wipedP99, wipedRate, backupSave, backupMemory, backupP99, backupRestore, backupRestoreMemory, pageMany, pagesMany, listsMany, deafClients, probesMany, longestMany, countMany, residentMany, restartClean, restartKill} {
 		r.Figures = append(r.Figures, figure{ID: id, Server: ourName, Values: []float64{0.1}}, figure{ID: id, Server: b.peer.Name, Values: []float64{999}})
 	}
 	lines, ok := judge(b.limits(), r)

@@ -57,6 +57,9 @@ func (b *suite) limits() []limit {
 		{"compaction of updates: CPU, ours / " + peer, func(r results) (spread, error) {
 			return quotient(r.figure(kubeCompact, ourName), r.figure(kubeCompact, peer))
 		}, 0.50, "x"},
+		{"later compactions: CPU, ours / " + peer, func(r results) (spread, error) {
+			return quotient(r.figure(kubeRecompact, ourName), r.figure(kubeRecompact, peer))
+		}, 0.50, "x"},
 		against("put, three members: leader's CPU", clusterPut, peer, sample.perRequest, 0.35),
 		against("put, three members: time per put", clusterPut, peer, sample.perReply, 0.40),
 		against("put, three members, one client: mean", clusterOnePut, peer, sample.mean, 0.60),

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -16,12 +15,13 @@ import (
 
 // Rows and figures of the Kubernetes-shaped load.
 const (
-	kubeCreate  = "kube-create"
-	kubeUpdate  = "kube-update"
-	kubeGet     = "kube-get"
-	kubeList    = "kube-list"
-	kubeEvent   = "kube-event"
-	kubeCompact = "kube-compact"
+	kubeCreate    = "kube-create"
+	kubeUpdate    = "kube-update"
+	kubeGet       = "kube-get"
+	kubeList      = "kube-list"
+	kubeEvent     = "kube-event"
+	kubeCompact   = "kube-compact"
+	kubeRecompact = "kube-recompact"
 
 	pathTxn     = "/etcdserverpb.KV/Txn"
 	pathCompact = "/etcdserverpb.KV/Compact"
@@ -179,16 +179,23 @@ func (b *suite) kubeLoad(ctx context.Context, suffix, note string, kinds ...kind
 			return res, err
 		}
 	}
-	for _, s := range servers {
-		f := figure{ID: kubeCompact + suffix, Name: "compaction: CPU for each replaced version" + note, Unit: "us", Server: s.Name}
-		spent, err := b.compaction(s.authorized(ctx), s, len(all[s.Name].revisions))
-		if err == nil {
-			f.Values = []float64{spent.Seconds() * 1e6}
-		} else {
-			f.Why = err.Error()
+	for _, m := range []struct {
+		figure
+		measure func(context.Context, *server, *objects) (time.Duration, error)
+	}{
+		{figure{ID: kubeCompact, Name: "compaction: CPU for each replaced version"}, b.firstCompaction},
+		{figure{ID: kubeRecompact, Name: "later compactions, each after updates of 1% of the objects: CPU for each replaced version"}, b.laterCompactions},
+	} {
+		for _, s := range servers {
+			f := figure{ID: m.ID + suffix, Name: m.Name + note, Unit: "us", Server: s.Name}
+			if spent, err := m.measure(s.authorized(ctx), s, all[s.Name]); err == nil {
+				f.Values = []float64{spent.Seconds() * 1e6}
+			} else {
+				f.Why = err.Error()
+			}
+			b.note(f)
+			res.Figures = append(res.Figures, f)
 		}
-		b.note(f)
-		res.Figures = append(res.Figures, f)
 	}
 	return res, ctx.Err()
 }
@@ -261,48 +268,4 @@ func (o *objects) tell(ctx context.Context, s *server, turn, n int) (sample, err
 		}
 	}
 	return sample{Requests: updates * kubeWatches, Wall: time.Since(begin)}, nil
-}
-
-// compaction compacts at the current revision and returns the server's CPU time per deleted version.
-// Totals would not be comparable, because a faster server has received more updates.
-func (b *suite) compaction(ctx context.Context, s *server, objects int) (time.Duration, error) {
-	if err := s.running(); err != nil {
-		return 0, err
-	}
-	d, err := dial(s.addr, 1, 1)
-	if err != nil {
-		return 0, err
-	}
-	defer d.close()
-	b.quiet(ctx)
-	head, err := get(ctx, d.conns[0], &etcdserverpb.RangeRequest{Key: objectName(0), CountOnly: true})
-	if err != nil {
-		return 0, err
-	}
-	replaced := head.Header.Revision - 1 - int64(objects) // each change of an object has a revision
-	if replaced <= 0 {
-		return 0, errors.New("there was no update")
-	}
-	before, err := s.cpu()
-	if err != nil {
-		return 0, err
-	}
-	req := &etcdserverpb.CompactionRequest{Revision: head.Header.Revision, Physical: true}
-	if err := d.conns[0].Invoke(ctx, pathCompact, req, &etcdserverpb.CompactionResponse{}); err != nil {
-		return 0, err
-	}
-	const look, most = 500 * time.Millisecond, time.Minute
-	last := before
-	for waited := time.Duration(0); waited < most; waited += look {
-		time.Sleep(look)
-		now, err := s.cpu()
-		if err != nil {
-			return 0, err
-		}
-		if now-last <= look/20 {
-			return (now - before) / time.Duration(replaced), nil
-		}
-		last = now
-	}
-	return 0, errors.New("the server does not come to rest")
 }
