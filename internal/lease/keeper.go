@@ -75,6 +75,7 @@ type Keeper struct {
 	expected uint64                  // the term in which Promote will follow; 0 for none
 	young    map[int64]time.Duration // leases granted since BecomeLeader, and when
 
+	marks     uint32        // the last value of tenure.mark
 	revoking  int           // number of leases that are being revoked
 	deleting  int           // number of their keys
 	slot      time.Duration // when the next checkpoint may be written
@@ -93,10 +94,10 @@ type tenure struct {
 	revoking bool          // its revocation is pending
 	// short means that the log has, or may soon have, less than the full TTL, so a renewal needs a checkpoint.
 	// lowered means that the last checkpoint passed to Apply has less than the full TTL.
-	// writes counts the checkpoints that Look has returned.
+	// mark changes with each call of markShort. Leases do not share a mark, except 0, because an ID may be granted again.
 	short   bool
 	lowered bool
-	writes  uint32
+	mark    uint32
 	slotted bool // a checkpoint is scheduled, for the time in the field at
 
 	at    time.Duration // when Look examines the lease next; may be earlier than needed
@@ -275,7 +276,7 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 		return 0, LeadershipUnconfirmed, 0
 	}
 	if ttl = int64(t.ttl / time.Second); t.short {
-		return ttl, NeedsCheckpoint, t.writes
+		return ttl, NeedsCheckpoint, t.mark
 	}
 	return ttl, Renewed, 0
 }
@@ -327,7 +328,7 @@ func (k *Keeper) ConfirmLeader(now time.Duration) {
 // answer. The results are those of Renew. If a lower TTL follows that checkpoint in the log, or may follow it,
 // the lease needs another checkpoint.
 func (k *Keeper) CheckpointApplied(id int64, mark uint32, now time.Duration) (ttl int64, r Renewal, next uint32) {
-	if t, known := k.held[id]; known && t.writes == mark && !t.lowered {
+	if t, known := k.held[id]; known && t.mark == mark && !t.lowered {
 		t.short = false
 		k.heard(t, t.ttl)
 	}
@@ -395,6 +396,7 @@ func (k *Keeper) Look(now time.Duration, keys func(id int64) int) (due Due) {
 			}
 			if k.mayWrite(t, now) {
 				due.Checkpoint = t.write(due.Checkpoint, now)
+				k.markShort(t)
 			}
 		default: // it was renewed
 			t.at = t.next()
@@ -436,9 +438,13 @@ func (t *tenure) write(to []Lease, now time.Duration) []Lease {
 	left := int64(after(t.deadline-now, time.Second-1) / time.Second)
 	t.logged = seconds(left)
 	t.at = t.next()
-	t.short = true
-	t.writes++
 	return append(to, Lease{ID: t.id, TTL: int64(t.ttl / time.Second), Remaining: left})
+}
+
+// markShort makes renewals of a lease wait for a checkpoint that is proposed from now on.
+func (k *Keeper) markShort(t *tenure) {
+	k.marks++
+	t.short, t.mark = true, k.marks
 }
 
 // endRevocation removes a lease from the pending revocations, if it is among them.

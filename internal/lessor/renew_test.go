@@ -38,6 +38,8 @@ type leader struct {
 	disk  sync.Mutex  // the log cannot be written while it is held
 	apply sync.Mutex  // the apply stage cannot finish a change of leases while it is held
 	cut   atomic.Bool // the followers answer nothing
+	// onAppend, if set, receives each MsgApp, and the followers do not acknowledge it.
+	onAppend atomic.Pointer[func(*raftpb.Message)]
 }
 
 // lead starts a leader. The test plays its followers, which agree to everything.
@@ -96,6 +98,10 @@ func lead(t *testing.T, followers ...uint64) *leader {
 // answer replies to the leader's messages as its followers.
 func (m *leader) answer(messages []*raftpb.Message) {
 	for _, one := range messages {
+		if f := m.onAppend.Load(); f != nil && one.GetType() == raftpb.MsgApp {
+			(*f)(one)
+			continue
+		}
 		reply, ok := map[raftpb.MessageType]raftpb.MessageType{
 			raftpb.MsgPreVote: raftpb.MsgPreVoteResp, raftpb.MsgVote: raftpb.MsgVoteResp, raftpb.MsgApp: raftpb.MsgAppResp, raftpb.MsgHeartbeat: raftpb.MsgHeartbeatResp,
 		}[one.GetType()]

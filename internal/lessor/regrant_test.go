@@ -1,0 +1,52 @@
+package lessor
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/errs"
+)
+
+// regranting returns a model in which lease 1 has 4 seconds left, and a checkpoint. Its revocation by a client and a grant
+// of the same ID for 60 seconds are the only pending entries.
+func regranting(t *testing.T) *model {
+	m := newModel(t)
+	m.submitGrant(1, 6)
+	m.commit(1)
+	m.run(2 * time.Second)
+	m.commit(1)
+	m.submitRevoke(1)
+	m.submitGrant(1, 60)
+	return m
+}
+
+// startRenewal renews a lease on a new goroutine. The channel receives the TTL.
+func (m *model) startRenewal(id int64) <-chan int64 {
+	r, result := m.request(id), make(chan int64, 1)
+	go func() {
+		ttl, _ := m.RenewHere(m.t.Context(), id)
+		m.record(r, ttl)
+		result <- ttl
+	}()
+	m.check()
+	return result
+}
+
+// The log has the refill of the earlier lease, and then a lower checkpoint of the new one.
+func TestRegrant_SharesNoRefillWithTheEarlierLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := regranting(t)
+		require.ErrorIs(t, m.renewAndCancel(1), errs.Canceled)
+		m.check()
+		m.commit(2)
+		m.run(6 * time.Second)
+		ttl := m.startRenewal(1)
+		m.commit(1)
+		require.Empty(t, ttl)
+		m.commit(len(m.pending()))
+		require.EqualValues(t, 60, <-ttl)
+	})
+}
