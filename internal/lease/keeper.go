@@ -335,6 +335,14 @@ func (k *Keeper) CheckpointApplied(id int64, mark uint32, now time.Duration) (tt
 	return k.Renew(id, now)
 }
 
+// RequireCheckpoint makes the next renewal of a lease wait for the log. It is called for a new lease if a checkpoint or
+// the revocation of an earlier lease with the same ID may follow the grant in the log.
+func (k *Keeper) RequireCheckpoint(id int64) {
+	if t, known := k.held[id]; known {
+		k.markShort(t)
+	}
+}
+
 // Reset gives the full TTL and the extension to each lease that may have less than its full TTL in the log, unless it has
 // ended. It returns these leases, for checkpoints with the full TTL.
 func (k *Keeper) Reset(now time.Duration) (leases []Lease) {

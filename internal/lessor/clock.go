@@ -28,6 +28,8 @@ type Clock struct {
 		ended map[int64]chan struct{}
 		// refills has the checkpoints of renewals that are proposed and not answered yet.
 		refills map[refillKey]*refill
+		// decisions has the checkpoints and revocations of Keeper.Look that may still be applied.
+		decisions decisions
 		// promoting is set while promoteLocked has released the lock. missed has the changes since then.
 		promoting bool
 		missed    []lease.Change
@@ -50,6 +52,7 @@ func NewClock(electionTimeout time.Duration, now func() time.Duration) *Clock {
 	c.pace, c.promoted = lease.Pace{Extension: electionTimeout}, sync.NewCond(&c.mu)
 	c.mu.keeper = lease.NewKeeper(c.pace)
 	c.mu.ended, c.mu.refills = map[int64]chan struct{}{}, map[refillKey]*refill{}
+	c.mu.decisions.last = map[int64]uint64{}
 	return c
 }
 
@@ -72,6 +75,9 @@ func (c *Clock) Applied(changes []lease.Change) {
 		c.mu.missed = append(c.mu.missed, changes...)
 	}
 	for _, one := range changes {
+		if one.Kind == lease.Granted && c.mu.decisions.pending(one.ID) {
+			c.mu.keeper.RequireCheckpoint(one.ID)
+		}
 		if gone := c.mu.ended[one.ID]; gone != nil && one.Kind == lease.Revoked {
 			close(gone)
 			delete(c.mu.ended, one.ID)

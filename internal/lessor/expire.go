@@ -50,6 +50,7 @@ func (l *Lessor) tick() (more bool) {
 	c := l.c.Clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.mu.decisions.prune()
 	k := l.keeperLocked()
 	view := l.c.View()
 	if k == nil {
@@ -72,7 +73,7 @@ func (l *Lessor) tick() (more bool) {
 	}
 	due := k.Look(c.now(), func(id int64) int { return view.Leases.CountKeys(id, countedKeys) })
 	if len(due.Checkpoint) > 0 && !mixed {
-		_ = l.checkpointLocked(k.Term(), due.Checkpoint, dropped{}) // a later checkpoint makes up for a lost one
+		_ = l.checkpointLocked(k.Term(), due.Checkpoint, c.mu.decisions.add(due.Checkpoint...)) // a later checkpoint makes up for a lost one
 	}
 	if len(due.Revoke) > 0 {
 		l.revokeLocked(k, due.Revoke)
@@ -153,12 +154,6 @@ func (l *Lessor) checkpointLocked(term uint64, leases []lease.Lease, caller repl
 	return l.c.Proposer.ProposeInTerm(term, r, caller)
 }
 
-// dropped ignores the answer.
-type dropped struct{}
-
-// Done implements replica.Caller.
-func (dropped) Done(any, error) {}
-
 // revokeLocked proposes the revocation of leases, each in an entry of its own.
 func (l *Lessor) revokeLocked(k *lease.Keeper, ids []int64) {
 	c := l.c.Clock
@@ -168,7 +163,7 @@ func (l *Lessor) revokeLocked(k *lease.Keeper, ids []int64) {
 		err := l.c.Proposer.ProposeInTerm(k.Term(), &etcdserverpb.InternalRaftRequest{
 			Header:      l.ownHeader(),
 			LeaseRevoke: &etcdserverpb.LeaseRevokeRequest{ID: id},
-		}, &expired{c, id, left})
+		}, &expired{c, id, left, c.mu.decisions.add(lease.Lease{ID: id})})
 		if err != nil { // the others would be refused, too
 			for _, id := range ids[i:] {
 				k.Retry(id, c.now())
@@ -191,14 +186,16 @@ func (l *Lessor) ownHeader() *etcdserverpb.RequestHeader {
 
 // expired receives the result of the revocation of an expired lease.
 type expired struct {
-	clock *Clock
-	id    int64
-	left  *atomic.Int64 // unfinished revocations of the same batch
+	clock    *Clock
+	id       int64
+	left     *atomic.Int64 // unfinished revocations of the same batch
+	decision decision
 }
 
 // Done implements replica.Caller.
 func (e *expired) Done(_ any, err error) {
 	c := e.clock
+	e.decision.Done(nil, err)
 	switch {
 	case err == nil:
 		c.expired.Add(1)

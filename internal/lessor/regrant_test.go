@@ -35,6 +35,34 @@ func (m *model) startRenewal(id int64) <-chan int64 {
 	return result
 }
 
+func TestRegrant_RenewalWaitsForACheckpointOfTheEarlierLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := regranting(t)
+		m.run(2 * time.Second)
+		m.commit(2)
+		ttl := m.startRenewal(1)
+		require.Empty(t, ttl)
+		m.commit(len(m.pending()))
+		require.EqualValues(t, 60, <-ttl)
+	})
+}
+
+func TestRegrant_RenewalWaitsForTheExpiryOfTheEarlierLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t)
+		m.submitGrant(1, 1) // too short for a checkpoint
+		m.commit(1)
+		m.run(time.Second)
+		m.submitGrant(1, 60)
+		m.run(8 * time.Second) // the revocation times out, and is repeated after the grant
+		m.commit(2)
+		ttl := m.startRenewal(1)
+		require.Empty(t, ttl)
+		m.commit(len(m.pending()))
+		require.Zero(t, <-ttl)
+	})
+}
+
 // The log has the refill of the earlier lease, and then a lower checkpoint of the new one.
 func TestRegrant_SharesNoRefillWithTheEarlierLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -48,5 +76,18 @@ func TestRegrant_SharesNoRefillWithTheEarlierLease(t *testing.T) {
 		require.Empty(t, ttl)
 		m.commit(len(m.pending()))
 		require.EqualValues(t, 60, <-ttl)
+	})
+}
+
+func TestRegrant_NeedsNoRefillAfterAnAppliedExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t)
+		m.submitGrant(1, 4)
+		m.commit(1)
+		m.run(4 * time.Second)
+		m.commit(len(m.pending()))
+		m.submitGrant(1, 60)
+		m.commit(1)
+		require.NoError(t, m.renewAndCancel(1))
 	})
 }

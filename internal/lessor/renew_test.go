@@ -124,6 +124,12 @@ func (m *leader) propose(r *etcdserverpb.InternalRaftRequest) {
 	require.NoError(m.t, err)
 }
 
+// dropped ignores the answer to a proposal.
+type dropped struct{}
+
+// Done implements replica.Caller.
+func (dropped) Done(any, error) {}
+
 // pass lets time pass, with the work that the leader does regularly.
 func (m *leader) pass(d time.Duration) {
 	for ; d > 0; d -= interval {
