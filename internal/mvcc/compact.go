@@ -155,7 +155,7 @@ func (u *Update) expectHashes(t tree) {
 }
 
 // Sweep processes up to n versions of the garbage of compactions, or more if writes outrun it. It hashes them for Hash,
-// removes them from the index, and deletes their records through b, which the caller commits.
+// removes them from the index, and deletes their records through b. The caller commits b before the next compaction is hashed.
 // It reports whether there is more to do now. Everything up to the compaction must be
 // published. Versions that a pinned reader or a detached hash needs are left for later. An error is a
 // failure of the store.
@@ -169,7 +169,7 @@ func (u *Update) Sweep(b *store.Batch, n int) (more bool, err error) {
 	}
 	front := &g.compactions[0]
 	if front.hashed {
-		u.passSurvivors(front)
+		u.prepareHash(front)
 		if done, err := front.stepHash(n); err != nil || !done {
 			return front.detached == nil, err
 		}

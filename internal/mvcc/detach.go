@@ -22,7 +22,7 @@ func (u *Update) DetachHash() (step func() (more bool)) {
 	if !front.hashed || front.detached != nil {
 		return nil
 	}
-	u.passSurvivors(front)
+	u.prepareHash(front)
 	h, outcome := front.hashing, &detachedHash{}
 	front.detached = outcome
 	u.keyspace.hashes.running.Store(front.revision)

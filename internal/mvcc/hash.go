@@ -107,9 +107,9 @@ type hashing struct {
 
 	// The records of these stretches are not read. They are in the order of their revisions, and not hashed yet.
 	known []stretch
-	// survivors, if not nil, yields more stretches before any record is read.
-	survivors *survivors
-	reuses    int // see survivors.reuses
+	// losses is set for the hash that precedes a sweep. The first steps collect them, and read no record.
+	losses    *losses
+	collected bool
 }
 
 // newHashing prepares to hash the view at revision. It takes no time: Publish calls it.
@@ -163,11 +163,11 @@ func (h *hashing) step(n int) (done bool, err error) {
 	if !h.begun {
 		h.begin()
 	}
-	if h.survivors != nil {
-		if h.survivors.compare() {
+	if h.losses != nil && !h.collected {
+		if h.losses.collect() {
 			return false, nil
 		}
-		h.known, h.survivors = append(h.survivors.unchanged(), h.known...), nil
+		h.known, h.collected = append(h.losses.unchanged(), h.known...), true
 	}
 	window := max(hashWindow, (h.revision-h.next.Main)/hashShare)
 	end := store.Revision{Main: min(h.next.Main+window, h.revision+1)}
@@ -261,10 +261,11 @@ func (h *hashing) mark(revision int64) {
 // add hashes a record. At or below the compacted revision it skips tombstones, and versions that
 // are not live at h.liveAt.
 func (h *hashing) add(r store.Revision, tombstone bool, record []byte) error {
-	if r.Main <= h.view.Compacted {
-		if tombstone {
-			return nil
-		}
+	switch {
+	case r.Main > h.view.Compacted:
+	case tombstone:
+		return nil
+	case h.losses == nil || !h.losses.spares(r.Main): // a search of the index costs more than all the rest
 		kv, err := decodeKeyValue(record)
 		if err != nil {
 			return err

@@ -25,7 +25,8 @@ type sumMark struct {
 	sum             uint32
 }
 
-// markBytes is the least input between two marks. A compaction reads about as much around each record that it deletes.
+// markBytes is the least input between two marks. A compaction reads about as much at each end of its new records,
+// and around each old record that it deletes.
 const markBytes = 32 << 10
 
 // add hashes a record under the key it has in upstream's files.

@@ -55,9 +55,7 @@ func TestRunningSum_GivesTheHashOfTheStore(t *testing.T) {
 				stretches++
 			}
 		}
-		b := s.NewBatch()
-		sweep(t, u, b)
-		require.NoError(t, b.Commit())
+		sweepAll(t, s, u)
 		for _, read := range want {
 			kept, _ := u.keyspace.hashes.find(read.Revision)
 			require.Equal(t, &read, kept, "round %d", round)

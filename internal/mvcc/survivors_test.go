@@ -63,7 +63,7 @@ func TestSurvivors_GiveTheHashOfTheStore(t *testing.T) {
 			sweepAll(t, s, u)
 			for h, read := range want {
 				require.Equal(t, read, h.result(), "marker %d, round %d", marker, round)
-				reused += min(h.reuses, 1)
+				reused += min(len(h.losses.unchanged()), 1)
 			}
 		}
 		require.Greater(t, reused, 2*scrubEvery)

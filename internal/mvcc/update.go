@@ -55,10 +55,10 @@ type Update struct {
 	moves       []Move   // since the last Moves
 	garbage     garbage
 	epochs      epochs
-	written     runningSum // of all records since Load. A compaction's hash includes many records that it deletes
-	survivors   *survivors // from the hash of the last compaction, until the next hash takes them; may be nil
-	entry       []byte // scratch buffer of Save
-	inUse       int64  // bytes of the records that no compaction has made garbage
+	written     runningSum // of all records since Load, so that the hash of a compaction need not read its new records
+	survivors   survivors  // of the last compaction with a hash, until the next hash begins
+	entry       []byte     // scratch buffer of Save
+	inUse       int64      // bytes of the records that no compaction has made garbage
 	swept       Swept
 	unhashed    bool       // see SkipHashes
 	later       []*Listing // listings that get their view at the next Publish

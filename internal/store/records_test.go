@@ -209,3 +209,24 @@ func TestClose_ReleasesTheLockIfItFindsDamage(t *testing.T) {
 	require.ErrorContains(t, s.Close(), "a table is damaged")
 	require.NoError(t, open(t, fs).Close())
 }
+
+func TestRecords_SkipTo(t *testing.T) {
+	s, err := Open(Options{FS: disk.New(), Dir: testDir})
+	require.NoError(t, err)
+	defer s.Close()
+	b := s.NewBatch()
+	for _, r := range []Revision{{Main: 2}, {Main: 3}, {Main: 5}, {Main: 5, Sub: 1}, {Main: 6}, {Main: 8}} {
+		b.SetRecord(r, r.Main == 5, nil, nil)
+	}
+	require.NoError(t, b.Commit())
+	for to, want := range map[Revision][]string{
+		{Main: 4}:         {"5/0= gone", "5/1= gone", "6/0="},
+		{Main: 5, Sub: 1}: {"5/1= gone", "6/0="},
+		{Main: 8}:         nil, // beyond the end of the cursor
+	} {
+		c := s.Records(Revision{}, Revision{Main: 7})
+		require.True(t, c.Next())
+		c.SkipTo(to)
+		require.Equal(t, want, scan(t, c), "to %v", to)
+	}
+}
