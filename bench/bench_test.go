@@ -182,7 +182,7 @@ func TestBudget_MissingResultsFail(t *testing.T) {
 	b := &suite{options: options{keys: 1_000_000}, peer: kind{Name: "etcd"}}
 	lines, ok := judge(b.limits(), results{})
 	require.False(t, ok)
-	require.Len(t, lines, 48)
+	require.Len(t, lines, 49)
 	for _, l := range lines {
 		require.Contains(t, l.Verdict, "not in this run", l.Name)
 	}
