@@ -211,7 +211,10 @@ func TestWatch_ALateProgressResponseCoversNoLaterWatch(t *testing.T) {
 				return err
 			}
 			if create := r.GetCreateRequest(); string(create.GetKey()) == "past" {
-				resumed <- create.StartRevision
+				select { // the client resumes again and again, until the test ends
+				case resumed <- create.StartRevision:
+				case <-c.ctx.Done():
+				}
 				return answer(codes.Unavailable, "etcdserver: server stopped")
 			}
 			c.send(&etcdserverpb.WatchResponse{Header: header(10), Created: true})
