@@ -28,7 +28,7 @@ const slowSync = 5 * time.Millisecond
 
 // gather returns the append tasks to write, and whether they need a sync. A HardState that changes only the
 // commit index is parked, because no caller waits for it. The next synced task writes that commit index or a
-// newer one; writeParked writes it if no such task comes.
+// newer one; upkeep has it written if no such task comes.
 func (s *appends) gather(given []*raft.Append) (tasks []*raft.Append, sync bool) {
 	for _, a := range given {
 		if !a.MustSync {
@@ -89,11 +89,15 @@ func (s *appends) age(now time.Duration) time.Duration {
 	return now - s.since
 }
 
-// syncsInPlace reports whether the loop may wait for a sync. A leader with followers must not: if its disk stalls, it
+// leadsOthers reports whether this member is a leader with followers. Its loop must not write the log: if its disk stalls, it
 // must send heartbeats, commit with the disks of the followers, and transfer its leadership. Learners count from the next tick.
+func (r *Core) leadsOthers() bool {
+	return len(r.progress) > 1 || !r.c.Node.IsSoleVoter() && r.c.Node.Status().IsLeader
+}
+
+// syncsInPlace reports whether the loop may wait for a sync.
 func (r *Core) syncsInPlace() bool {
-	leadsOthers := len(r.progress) > 1 || !r.c.Node.IsSoleVoter() && r.c.Node.Status().IsLeader
-	return r.stages.InPlace() && r.appends.lastSync <= slowSync && !leadsOthers
+	return r.stages.InPlace() && r.appends.lastSync <= slowSync && !r.leadsOthers()
 }
 
 // appendInStage passes tasks to the append goroutine.
@@ -141,8 +145,8 @@ func (r *Core) writeLog(tasks []*raft.Append, sync bool) (took time.Duration, er
 	}
 	defer func() { r.appendFailed = err }()
 	for _, a := range tasks {
-		if !a.MustSync {
-			continue // its HardState is parked
+		if !a.MustSync && a.Answered() {
+			continue // gather has parked its HardState
 		}
 		if err := r.c.Log.Append(wal.Batch{Entries: a.Entries, HardState: a.HardState}); err != nil {
 			return 0, fmt.Errorf("replica: write the log: %w", err)
@@ -164,15 +168,25 @@ func (r *Core) writeParked() error {
 	if r.appendFailed != nil {
 		return r.appendFailed
 	}
-	hard := r.appends.parked
-	if hard == nil || hard.GetCommit() > r.c.Log.Last().Index {
+	hard := r.takeParked()
+	if hard == nil {
 		return nil
 	}
-	r.appends.parked = nil
 	if err := r.c.Log.Append(wal.Batch{HardState: hard}); err != nil {
 		return fmt.Errorf("replica: write the log: %w", err)
 	}
 	return nil
+}
+
+// takeParked removes and returns the parked HardState if the log has its commit index; otherwise it returns nil. The append
+// stage must be idle.
+func (r *Core) takeParked() *raftpb.HardState {
+	hard := r.appends.parked
+	if hard.GetCommit() > r.c.Log.Last().Index {
+		return nil
+	}
+	r.appends.parked = nil
+	return hard
 }
 
 // release deletes segments of the log that the store no longer needs. It belongs to the append

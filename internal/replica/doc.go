@@ -12,7 +12,7 @@
 // Each stage is a plain function and has one owner at a time. The loop runs a stage in place if
 // the stage is idle and nothing else could run meanwhile. Otherwise the goroutine of the stage
 // runs it. A handoff to another goroutine costs a wake-up on an idle machine, and gains overlap
-// on a busy one. The release of log segments, the syncs of a leader with followers, large apply tasks,
+// on a busy one. The release of log segments, the writes of a leader with followers, large apply tasks,
 // and entries that Config.Unbounded selects, never run in place.
 // The goroutine of the apply stage also flushes and sweeps the state between its tasks.
 //

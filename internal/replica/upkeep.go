@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
 	"etcd.alt/internal/raft"
@@ -53,11 +54,14 @@ func (r *Core) upkeep() error {
 	releasable := r.c.Node.Releasable(durable)
 	r.releasable.Store(releasable)
 	if r.appends.running == 0 {
-		if err := r.writeParked(); err != nil {
+		var hard *raftpb.HardState
+		if r.leadsOthers() {
+			hard = r.takeParked()
+		} else if err := r.writeParked(); err != nil {
 			return err
 		}
-		if r.c.Log.NeedsRelease(releasable) {
-			r.appendInStage([]*raft.Append{{}}) // the stage releases segments before any task, even an empty one
+		if hard != nil || r.c.Log.NeedsRelease(releasable) {
+			r.appendInStage([]*raft.Append{{HardState: hard}}) // the stage releases segments before any task, even an empty one
 		}
 	}
 	if r.prepareFailed.Swap(false) {
