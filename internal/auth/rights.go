@@ -26,6 +26,8 @@ const (
 type Rights struct {
 	root  bool
 	roles []*Role
+	// separate means that there are many roles, but no room for their union; see mostUnited.
+	separate bool
 
 	once sync.Once
 	all  [rights][]span // the merged spans of all roles; see united
@@ -129,17 +131,24 @@ const (
 	fewSteps = 16
 )
 
+// mostUnited limits the permissions in the unions of many roles in one view, to about 30 MB. Each set of roles has its own
+// union, so thousands of users would otherwise multiply the memory of their roles. Further sets are checked role by role.
+const mostUnited = 1 << 18
+
+// prefersUnion reports whether even a single key is looked up in the union of the roles.
+func (r *Rights) prefersUnion() bool { return len(r.roles) > fewRoles && !r.separate }
+
 // May reports whether all keys from key to end may be read or written. end is as in View.Check.
 // A range that ends before it begins has no keys; it is allowed if its first key is.
 func (r *Rights) May(right Right, key, end []byte) bool {
 	if r.root {
 		return true
 	}
-	if len(r.roles) > fewRoles {
+	if r.prefersUnion() {
 		return reach(find(r.united(right), key), end)
 	}
 	at := key
-	for range fewSteps {
+	for range max(1, fewSteps*fewRoles/max(len(r.roles), fewRoles)) { // each step visits all roles
 		// s covers the position at and extends farthest. Only another role can continue it.
 		s := r.farthest(right, at)
 		if s == nil || reach(s, end) {
@@ -157,7 +166,7 @@ func (r *Rights) End(right Right, key []byte) (end []byte, ends bool) {
 	switch {
 	case r.root:
 		return nil, false
-	case len(r.roles) > fewRoles:
+	case r.prefersUnion():
 		s = find(r.united(right), key)
 	default:
 		s = r.farthest(right, key)
@@ -226,6 +235,7 @@ type sets struct {
 	// before is the cache of the previous view. It is cleared when this view is no longer the
 	// newest. If no role of a set has changed, the Rights of that set are reused.
 	before atomic.Pointer[sets]
+	united atomic.Int64 // permissions of the sets that prefer their union
 }
 
 // of returns the Rights of some roles of a view.
@@ -237,10 +247,16 @@ func (s *sets) of(names []string, v *View) *Rights {
 			r.roles = append(r.roles, role)
 		}
 	}
+	if known, ok := s.known.Load(key); ok && r.Equal(known.(*Rights)) {
+		return known.(*Rights) // its permissions are already counted
+	}
 	if before := s.before.Load(); before != nil {
 		if old, ok := before.known.Load(key); ok && r.Equal(old.(*Rights)) {
 			r = old.(*Rights)
 		}
+	}
+	if r.prefersUnion() && !s.reserve(r.roles) {
+		r = &Rights{root: r.root, roles: r.roles, separate: true}
 	}
 	if known, ok := s.known.LoadOrStore(key, r); ok {
 		if known := known.(*Rights); known.Equal(r) {
@@ -248,4 +264,17 @@ func (s *sets) of(names []string, v *View) *Rights {
 		}
 	}
 	return r
+}
+
+// reserve reports whether the union of roles fits into mostUnited, and counts it if so.
+func (s *sets) reserve(roles []*Role) bool {
+	n := int64(0)
+	for _, role := range roles {
+		n += int64(len(role.Permissions))
+	}
+	if s.united.Add(n) > mostUnited {
+		s.united.Add(-n)
+		return false
+	}
+	return true
 }

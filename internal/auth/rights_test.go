@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"testing"
 
@@ -65,5 +66,41 @@ func TestExtends_HoldsAfterAdditionsAndNeverAfterALoss(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// Each user has its own set of many roles. Their unions would need far more memory than the roles do.
+func TestRights_UnionsOfManySetsAreLimited(t *testing.T) {
+	const roles, permissions, users = fewRoles + 2, 100, 60
+	s := newState()
+	key := func(role, permission int) []byte { return fmt.Appendf(nil, "%03d/%03d", role, permission) }
+	var names []string
+	for i := range roles {
+		role := &Role{Name: fmt.Sprintf("%03d", i)}
+		for j := range permissions {
+			role.Permissions = append(role.Permissions, &authpb.Permission{PermType: authpb.Permission_READ, Key: key(i, j)})
+		}
+		s.putRole(role)
+		names = append(names, role.Name)
+	}
+	for i := range users {
+		s.putUser((&User{Name: names[i], Roles: names}).without(names[i]))
+	}
+	for _, step := range []int{1, 7} { // the second view reuses unions, in another order
+		s.view = nil
+		v, spans := s.View(), 0
+		for n := range users {
+			i := n * step % users
+			r := v.Rights(names[i])
+			require.False(t, r.May(Read, key(i, 0), nil))
+			require.False(t, r.May(Write, key(i+1, 0), nil))
+			require.True(t, r.May(Read, key(i+1, 0), nil))
+			require.False(t, r.May(Read, key(i+1, 0), key(i+1, 1)))
+			end, _ := r.End(Read, key(i+1, 0))
+			require.Equal(t, append(key(i+1, 0), 0), end)
+			spans += len(r.all[Read])
+		}
+		require.Positive(t, spans)
+		require.LessOrEqual(t, spans, 1<<18)
 	}
 }
