@@ -228,7 +228,7 @@ func (g *Guard) validateToken(v *auth.View, c Credential, caughtUp bool) (*cache
 	switch {
 	case ok:
 		reason = t.Mismatch(token.Account{Name: u.Name, Hash: u.Hash, Changed: max(u.Changed, v.Disabled)})
-	case t.Revision == 0 && !caughtUp:
+	case !t.HasCheckedRevision() && !caughtUp:
 		return nil, errBehind // the token does not show whether its user was created after v
 	}
 	if reason != "" {

@@ -80,6 +80,19 @@ func TestJWT_OfAnotherIssuerWaitsForItsUser(t *testing.T) {
 	require.Equal(t, "bob", by.User)
 }
 
+// An issuer may put a fixed revision into its tokens. If that is not checked, it does not show when the user was created.
+func TestJWT_WithAnUncheckedRevisionWaitsForItsUser(t *testing.T) {
+	eachHandler(t, func(t *testing.T, m *laggingMember) {
+		secret := m.jwts(",check-revision=false")
+		claims := jwt.MapClaims{"username": "bob", "revision": 1, "exp": time.Now().Add(time.Hour).Unix()}
+		text, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(secret)
+		require.NoError(t, err)
+		m.call(perKey, errs.InvalidAuthToken, "token", text)
+		m.user("bob")
+		m.call(perKey, nil, "token", text)
+	})
+}
+
 // A restart ends simple tokens, although their logins are applied again. A leader of a later term may put new logins
 // at the same indexes.
 func TestOnLogins_SkipsOnlyReplayedLogins(t *testing.T) {

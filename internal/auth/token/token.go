@@ -175,6 +175,10 @@ func (t *Token) Withdrawn() bool { return t.key.over.Load() }
 // for a simple token.
 func (t *Token) KeyRemoved() <-chan struct{} { return t.key.removed }
 
+// HasCheckedRevision reports whether the token has a revision that Mismatch compares with that of its user. A token of
+// another issuer may have none, or an arbitrary one.
+func (t *Token) HasCheckedRevision() bool { return t.Revision != 0 && (t.bound || !t.anyRevision) }
+
 // Account has the stored data of a user in one view.
 type Account struct {
 	Name string
