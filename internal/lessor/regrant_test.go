@@ -1,6 +1,7 @@
 package lessor
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/machine"
 )
 
 // regranting returns a model in which lease 1 has 4 seconds left, and a checkpoint. Its revocation by a client and a grant
@@ -89,5 +92,27 @@ func TestRegrant_NeedsNoRefillAfterAnAppliedExpiry(t *testing.T) {
 		m.submitGrant(1, 60)
 		m.commit(1)
 		require.NoError(t, m.renewAndCancel(1))
+	})
+}
+
+// The ID is granted again after the renewal has found the earlier lease expired, and before it waits for the revocation.
+func TestRegrant_RenewalDoesNotWaitForTheEndOfTheNewLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := lead(t)
+		m.grant(1, 2)
+		m.tick()
+		m.now.Add(int64(3 * time.Second))
+		view := m.c.View
+		m.c.View = func() *machine.View { // RenewHere looks for alarms at that moment
+			m.c.View = view
+			m.propose(&etcdserverpb.InternalRaftRequest{LeaseRevoke: &etcdserverpb.LeaseRevokeRequest{ID: 1}})
+			m.grant(1, 3600)
+			return view()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		ttl, err := m.RenewHere(ctx, 1)
+		require.NoError(t, err)
+		require.EqualValues(t, 3600, ttl)
 	})
 }

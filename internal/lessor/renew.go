@@ -223,7 +223,7 @@ func (l *Lessor) gone(id int64) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if k := l.keeperLocked(); k != nil {
-		if _, there := k.Left(id, c.now()); there {
+		if left, there := k.Left(id, c.now()); there && left == 0 { // otherwise the ID may have been granted again
 			k.Expedite(id)
 			return c.goneLocked(id)
 		}
