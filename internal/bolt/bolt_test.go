@@ -3,6 +3,7 @@ package bolt
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -146,9 +147,9 @@ func TestOpen_ReadsFilesOfTheLibrary(t *testing.T) {
 			for bucket, keys := range c {
 				require.NoError(t, db.Update(func(tx *bbolt.Tx) error {
 					b, err := tx.CreateBucket([]byte(bucket))
-					for k, v := range keys {
+					for _, k := range slices.Sorted(maps.Keys(keys)) { // in another order, a transaction takes quadratic time
 						if err == nil {
-							err = b.Put([]byte(k), []byte(v))
+							err = b.Put([]byte(k), []byte(keys[k]))
 						}
 					}
 					return err
@@ -255,7 +256,7 @@ func records(n, keyBytes, valueBytes int) content {
 // The 248 records fill 124 leaves, one more than fit into a branch page.
 func TestWrite_LetsTheLibraryDeleteTheLastKey(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	require.NoError(t, os.WriteFile(path, records(248, 17, 1500).file(t), 0o600))
+	require.NoError(t, os.WriteFile(path, records(248, 17, 2000).file(t), 0o600))
 	db, err := bbolt.Open(path, 0o600, nil)
 	require.NoError(t, err)
 	defer db.Close()
@@ -270,7 +271,7 @@ func TestWrite_LetsTheLibraryDeleteTheLastKey(t *testing.T) {
 	}))
 	file, err := os.ReadFile(path)
 	require.NoError(t, err)
-	require.Equal(t, records(247, 17, 1500), read(t, file))
+	require.Equal(t, records(247, 17, 2000), read(t, file))
 }
 
 // bbolt panics when it rebalances the only child of a branch page.
@@ -286,10 +287,10 @@ func TestWrite_GivesEachBranchTwoChildren(t *testing.T) {
 		require.Equal(t, c, read(t, file))
 	}
 	for name, s := range map[string]struct{ most, keyBytes, valueBytes int }{
-		"123 children per page": {250, 17, 3000},
+		"123 children per page": {250, 17, 4000},
 		"4 children per page":   {130, 1000, 3000},
 		"2 children per page":   {70, 2000, 2000},
-		"keys above a page":     {70, 5000, 0},
+		"keys above a page":     {70, 5000, 3000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for n := range s.most {
@@ -304,4 +305,50 @@ func TestWrite_GivesEachBranchTwoChildren(t *testing.T) {
 			check(t, c)
 		}
 	})
+}
+
+// The file of values of a little more than a page, or than half a page, was twice as large as the data.
+func TestWrite_AddsLittlePadding(t *testing.T) {
+	const n, keyBytes = 300, 17
+	for _, valueBytes := range []int{1000, 1400, 2100, 4100, 5500, 8200, 33_000} {
+		c := records(n, keyBytes, valueBytes)
+		file := c.file(t)
+		data := n * (elementBytes + keyBytes + valueBytes)
+		require.LessOrEqual(t, len(file), data*8/7+16*pageSize, "values of %d bytes", valueBytes)
+		require.Equal(t, c, read(t, file))
+	}
+}
+
+// Compactions of upstream's etcd delete keys all over a restored file.
+func TestWrite_LetsTheLibraryThinOutLongLeaves(t *testing.T) {
+	const n = 500
+	want := records(n, 17, 4100)
+	path := filepath.Join(t.TempDir(), "db")
+	require.NoError(t, os.WriteFile(path, want.file(t), 0o600))
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
+	require.NoError(t, err)
+	defer db.Close()
+	for keys := range slices.Chunk(rand.New(rand.NewPCG(3, 4)).Perm(n)[10:], 70) {
+		require.NoError(t, db.Update(func(tx *bbolt.Tx) (err error) {
+			for _, i := range keys {
+				key := fmt.Sprintf("%017d", i)
+				delete(want["key"], key)
+				err = errors.Join(err, tx.Bucket([]byte("key")).Delete([]byte(key)))
+			}
+			return err
+		}))
+		file, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Equal(t, want, read(t, file))
+	}
+}
+
+func TestForEach_ReusesItsBuffersForLongLeaves(t *testing.T) {
+	file := records(1000, 17, 5500).file(t)
+	f, err := Open(bytes.NewReader(file), int64(len(file)))
+	require.NoError(t, err)
+	require.Less(t, testing.AllocsPerRun(1, func() {
+		_, err := f.ForEach("key", func(_, _ []byte) error { return nil })
+		require.NoError(t, err)
+	}), 50.0)
 }

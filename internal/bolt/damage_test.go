@@ -25,7 +25,7 @@ func TestForEach_FindsDamagedTrees(t *testing.T) {
 		"overflow":     {func(leaf, _ []byte) { order.PutUint32(leaf[12:], leaves) }, "overlaps others"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			file := records(leaves, 8, pageSize/2).file(t)
+			file := records(leaves, 8, pageSize-100).file(t)
 			tc.damage(file[firstPage*pageSize:], file[(firstPage+leaves)*pageSize:])
 			f, err := Open(bytes.NewReader(file), int64(len(file)))
 			require.NoError(t, err)

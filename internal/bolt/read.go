@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 )
 
 // ErrNoDatabase is returned by Open for a file that does not begin like a bbolt database.
@@ -15,6 +16,8 @@ const (
 	maxDepth    = 32 // a tree of this depth would not fit on any disk
 	// maxElement limits the allocation that a damaged length field can cause.
 	maxElement = 1 << 30
+	// maxReused limits the buffers that a walk keeps, one for each depth.
+	maxReused = 2 << 20
 )
 
 // File is a database that is open for reading. Its methods may be called by several goroutines.
@@ -126,7 +129,7 @@ func (w *walk) descend(id uint64, depth int) error {
 	if err != nil {
 		return err
 	}
-	if int64(len(page)) == int64(w.file.meta.pageSize) { // larger ones are rare
+	if cap(page) <= maxReused {
 		w.bufs[depth] = page
 	}
 	w.pages += uint64(len(page)) / uint64(w.file.meta.pageSize)
@@ -158,16 +161,13 @@ func (w *walk) descend(id uint64, depth int) error {
 	return nil
 }
 
-// page reads a page and those that it overflows into. It uses the memory of buf if that has the size of a page.
+// page reads a page and those that it overflows into. It uses the memory of buf if that is large enough.
 func (f *File) page(id uint64, buf []byte) ([]byte, error) {
 	if id < 2 || id >= f.meta.pages {
 		return nil, fmt.Errorf("page %d is named, and the file has %d", id, f.meta.pages)
 	}
 	size := int64(f.meta.pageSize)
-	page := buf
-	if int64(len(page)) != size {
-		page = make([]byte, size)
-	}
+	page := slices.Grow(buf[:0], int(size))[:size]
 	if _, err := f.from.ReadAt(page, int64(id)*size); err != nil {
 		return nil, fmt.Errorf("page %d: %w", id, err)
 	}
@@ -181,11 +181,11 @@ func (f *File) page(id uint64, buf []byte) ([]byte, error) {
 	if uint64(more) >= f.meta.pages-id || more*size > maxElement {
 		return nil, fmt.Errorf("page %d is damaged: it overflows into %d pages, and the file has %d", id, more, f.meta.pages)
 	}
-	whole := make([]byte, (1+more)*size)
-	if _, err := f.from.ReadAt(whole, int64(id)*size); err != nil {
+	page = slices.Grow(page, int(more*size))[:(1+more)*size]
+	if _, err := f.from.ReadAt(page[size:], int64(id+1)*size); err != nil {
 		return nil, fmt.Errorf("page %d: %w", id, err)
 	}
-	return whole, nil
+	return page, nil
 }
 
 var (

@@ -163,11 +163,7 @@ func (b *Writer) addAt(t *tree, depth int, i item) {
 	}
 	l := t.levels[depth]
 	size := elementBytes + len(i.key) + i.size
-	least := 1
-	if depth > 0 {
-		least = 2 // with one item per branch, a tree of long keys would gain levels forever
-	}
-	if !t.ending && l.count >= least && l.bytes+size > pageSize {
+	if !t.ending && l.endsBefore(size, depth > 0) {
 		b.flush(t, depth)
 	}
 	if l.count == 0 || !b.Planning() {
@@ -177,10 +173,23 @@ func (b *Writer) addAt(t *tree, depth int, i item) {
 	l.bytes += size
 }
 
+// paddingShare limits the padding of a leaf to an eighth of its size. So a leaf of eight pages can always end.
+const paddingShare = 8
+
+// endsBefore reports whether an item of this size begins the next page. A leaf overflows into further pages until it has
+// little padding. Otherwise values of a little more than a page, or than half a page, would double the size of the file.
+func (l *level) endsBefore(size int, branch bool) bool {
+	if branch {
+		return l.count >= 2 && l.bytes+size > pageSize // with one item per branch, a tree of long keys would gain levels forever
+	}
+	free := padding(l.bytes)
+	return size > free && free <= (l.bytes+free)/paddingShare
+}
+
 // keep copies an item into the page. It reuses the buffer of the previous page.
 func (l *level) keep(i item) {
-	if free := cap(l.data) - len(l.data); free < len(i.key)+len(i.value) {
-		l.data = make([]byte, 0, max(pageSize, len(i.key)+len(i.value))) // earlier items keep the old buffer
+	if size := len(i.key) + len(i.value); cap(l.data)-len(l.data) < size {
+		l.data = make([]byte, 0, max(pageSize, 2*len(l.data)+size)) // earlier items keep the old buffer
 	}
 	l.data = append(l.data, i.key...)
 	i.key = l.data[len(l.data)-len(i.key):]
@@ -256,7 +265,7 @@ func (b *Writer) write(items []item, size int, branch bool) {
 }
 
 // pad appends zeros up to the end of the page.
-func pad(b []byte) []byte {
-	n := (pageSize - len(b)%pageSize) % pageSize
-	return append(b, make([]byte, n)...)
-}
+func pad(b []byte) []byte { return append(b, make([]byte, padding(len(b)))...) }
+
+// padding returns the bytes from an offset to the end of its page.
+func padding(offset int) int { return (pageSize - offset%pageSize) % pageSize }
