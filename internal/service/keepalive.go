@@ -1,11 +1,15 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -115,7 +119,8 @@ func (s *Service) leaseKeepAlive(ctx context.Context, stream *rpc.Stream) error 
 		return toStatus(err)
 	}
 	renewals := s.lessor.NewStream(ctx, stream.StopRecv)
-	err := renewals.Close(s.serveKeepAlive(ctx, stream, renewals))
+	refused, err := s.serveKeepAlive(ctx, stream, renewals)
+	err = cmp.Or(renewals.Close(err), refused)
 	if why := s.keepAlives.remove(one); why != nil {
 		err = why
 	}
@@ -125,35 +130,24 @@ func (s *Service) leaseKeepAlive(ctx context.Context, stream *rpc.Stream) error 
 // mostAtOnce limits the renewals of a stream that are processed together.
 const mostAtOnce = lease.MostCheckpoints
 
-// serveKeepAlive renews leases. It processes the requests that have already arrived together, up to
-// mostAtOnce. For a lease that does not exist it answers with a TTL of 0, and the stream goes on.
-func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream, renewals *lessor.Stream) error {
+// serveKeepAlive renews leases. For a lease that does not exist it answers with a TTL of 0, and the stream goes on.
+// If a request is denied or cannot be read, the reason is in refused. The requests before it are renewed, and their
+// deferred answers must still be sent. Other failures are in err.
+func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream, renewals *lessor.Stream) (refused, err error) {
 	var all []lessor.Renewal
-	for {
-		all = all[:0]
-		for len(all) == 0 || len(all) < mostAtOnce && stream.Ready() {
-			payload, err := stream.Recv()
-			if err == nil {
-				var r etcdserverpb.LeaseKeepAliveRequest
-				err = unmarshal(&r, payload)
-				all = append(all, lessor.Renewal{ID: r.ID})
-			}
-			if err != nil && len(all) > 0 && errors.Is(err, io.EOF) {
-				break // renew these first; the next Recv returns io.EOF again
-			}
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			if err != nil {
-				noteFailed(&s.counts.keepAliveReceive, err)
-				return err
-			}
+	for refused == nil {
+		if all, refused = s.receiveRenewals(stream, all[:0]); len(all) == 0 {
+			break
 		}
-		if err := s.mayRenew(ctx, stream, all); err != nil {
-			return err
+		allowed, denied := s.mayRenew(ctx, stream, all)
+		if status.Code(toStatus(denied)) == codes.Unavailable {
+			return nil, denied // the barrier has failed, so the client should move to another member at once
+		}
+		if refused = cmp.Or(denied, refused); allowed == 0 {
+			break
 		}
 		reply := keepAliveReply{header: s.header(s.c.Machine.View().Keys.Revision)}
-		err := renewals.RenewEach(all, func(id, ttl int64) error {
+		err := renewals.RenewEach(all[:allowed], func(id, ttl int64) error {
 			reply.id, reply.ttl = id, ttl
 			err := stream.Send(&reply)
 			if err != nil {
@@ -162,27 +156,56 @@ func (s *Service) serveKeepAlive(ctx context.Context, stream *rpc.Stream, renewa
 			return err
 		})
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
+	return refused, nil
 }
 
-// mayRenew returns the reason to deny a caller the renewal of leases, or nil. A renewal needs
-// the permission to write the keys of the lease, because it extends their lifetime.
-func (s *Service) mayRenew(ctx context.Context, stream *rpc.Stream, all []lessor.Renewal) error {
-	if !s.c.Machine.View().Auth.Enabled {
-		return nil
+// receiveRenewals waits for a request, and appends those that have arrived to all, up to mostAtOnce. It returns them
+// even if the next one fails. At the end of the stream it appends none, and returns no error.
+func (s *Service) receiveRenewals(stream *rpc.Stream, all []lessor.Renewal) ([]lessor.Renewal, error) {
+	for len(all) == 0 || len(all) < mostAtOnce && stream.Ready() {
+		payload, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break // the next Recv returns io.EOF again
+		}
+		var r etcdserverpb.LeaseKeepAliveRequest
+		if err == nil {
+			err = unmarshal(&r, payload)
+		}
+		if err != nil {
+			noteFailed(&s.counts.keepAliveReceive, err)
+			return all, err
+		}
+		all = append(all, lessor.Renewal{ID: r.ID})
 	}
-	return s.access.RetryAfterBarrier(ctx, func() error {
+	return all, nil
+}
+
+// mayRenew returns the number of leases before the first denied one, and the reason or nil. If the token or the barrier
+// fails, the number is 0. A renewal needs the permission to write the keys of the lease, because it extends their lifetime.
+func (s *Service) mayRenew(ctx context.Context, stream *rpc.Stream, all []lessor.Renewal) (allowed int, err error) {
+	if !s.c.Machine.View().Auth.Enabled {
+		return len(all), nil
+	}
+	err = s.access.RetryAfterBarrier(ctx, func() error {
+		allowed = 0
 		by, err := s.access.PermissionsAfterBarrier(ctx, s.access.CredentialOf(stream))
 		if err == nil {
 			err = by.Auth.CheckUser(by.Subject)
 		}
-		for i := 0; err == nil && i < len(all); i++ {
-			err = by.Lease(auth.Write, all[i].ID)
+		for err == nil && allowed < len(all) {
+			if err = by.Lease(auth.Write, all[allowed].ID); err == nil {
+				allowed++
+			}
 		}
 		return err
 	})
+	if err != nil && !errors.Is(err, errs.PermissionDenied) {
+		return 0, err
+	}
+	return allowed, err
 }
 
 // keepAliveReply is a LeaseKeepAliveResponse.
