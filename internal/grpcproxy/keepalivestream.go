@@ -2,8 +2,6 @@ package grpcproxy
 
 import (
 	"context"
-	"errors"
-	"io"
 	"slices"
 	"sync"
 
@@ -68,13 +66,12 @@ func (r *renewer) serveStream(ctx context.Context, stream *rpc.Stream) error {
 	return context.Cause(ctx)
 }
 
-// receive passes requests to the renewer. After the last one, it waits for all answers and returns io.EOF.
+// receive passes requests to the renewer. After the last one it returns io.EOF, and otherwise the error of a request.
+// In both cases it first waits for the answers to all earlier requests.
 func (s *keepAliveStream) receive() error {
+	defer func() { _ = s.slots.Acquire(s.ctx, mostAtOnce) }() // if ctx ends, serveStream returns its cause
 	for number := uint64(0); ; number++ {
 		request, err := s.rpc.Recv()
-		if errors.Is(err, io.EOF) {
-			_ = s.slots.Acquire(s.ctx, mostAtOnce) // if ctx ends, serveStream returns its cause
-		}
 		if err != nil {
 			return err
 		}

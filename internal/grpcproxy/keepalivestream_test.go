@@ -6,6 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -52,6 +55,40 @@ func TestKeepAliveStream_AnswersAllRequestsBeforeItEnds(t *testing.T) {
 		require.Zero(t, nextRenewal(t, s).TTL)
 	}
 	require.ErrorIs(t, s.RecvMsg(&etcdserverpb.LeaseKeepAliveResponse{}), io.EOF)
+}
+
+func TestKeepAliveStream_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
+	t.Parallel()
+	const permitted, denied = 1, 2
+	r := to(t, fakeMember(t, func(s grpc.ServerStream) error {
+		for {
+			var request etcdserverpb.LeaseKeepAliveRequest
+			if err := s.RecvMsg(&request); err != nil {
+				return err
+			}
+			if request.ID == denied {
+				return status.Error(errs.Status(errs.PermissionDenied))
+			}
+			if err := s.SendMsg(&etcdserverpb.LeaseKeepAliveResponse{ID: request.ID, TTL: 60}); err != nil {
+				return err
+			}
+		}
+	}))
+	for want, refused := range map[codes.Code]any{
+		codes.PermissionDenied: &etcdserverpb.LeaseKeepAliveRequest{ID: denied},
+		codes.Internal:         wrapperspb.String("no ID"),
+	} {
+		t.Run(want.String(), func(t *testing.T) {
+			for range 20 {
+				s, err := r.conn.NewStream(r.ctx, bidi, keepAlivePath)
+				require.NoError(t, err)
+				require.NoError(t, s.SendMsg(&etcdserverpb.LeaseKeepAliveRequest{ID: permitted}))
+				require.NoError(t, s.SendMsg(refused))
+				require.EqualValues(t, permitted, nextRenewal(t, s).ID)
+				require.Equal(t, want, status.Code(s.RecvMsg(&etcdserverpb.LeaseKeepAliveResponse{})))
+			}
+		})
+	}
 }
 
 // Retries finish in any order.
