@@ -18,7 +18,7 @@ import (
 
 // rig has watchers and users, without a member.
 type rig struct {
-	t     *testing.T
+	t     testing.TB
 	st    *store.Store
 	state *auth.State
 	users *Users
@@ -26,7 +26,7 @@ type rig struct {
 	hub   *watch.Hub
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t testing.TB) *rig {
 	st, err := store.Open(store.Options{FS: vfs.NewMem(), Dir: "store"})
 	require.NoError(t, err)
 	t.Cleanup(func() { st.Close() })
@@ -145,6 +145,30 @@ func TestWatchAuth_RecreatedUserIsAnother(t *testing.T) {
 	require.Equal(t, []string{"a"}, alive(hub))
 }
 
+// A change that removes nothing does no work for a stream. The next revocation still ends its watchers.
+func TestWatchAuth_IsNotVisitedForAdditions(t *testing.T) {
+	r := newRig(t)
+	r.begin()
+	r.grant("r", "a", "")
+	r.enable()
+	hub := r.hub.Open(silent{}, 0)
+	st := r.g.NewWatchAuth(Credential{name: "alice"}, hub)
+	r.create(st, "a", nil)
+	checked := st.permissions
+	r.do(func(b *store.Batch) error { return r.state.AddRole(b, "other") })
+	r.user("bob", "other")
+	r.changePassword("bob")
+	r.grant("r", "b", "")
+	r.users.OnAuthChange(r.state.View())
+	require.Same(t, checked, st.permissions)
+
+	r.create(st, "b", nil)
+	r.do(func(b *store.Batch) error { return r.state.RevokePermission(b, "r", []byte("b"), nil) })
+	r.grant("r", "c", "") // in the same batch of entries
+	r.users.OnAuthChange(r.state.View())
+	require.Equal(t, []string{"a"}, alive(hub))
+}
+
 // Another member has imported the users of upstream at a later auth revision, and sends its state.
 func TestWatchAuth_SurvivesASnapshotWithImportedUsers(t *testing.T) {
 	r := newRig(t)
@@ -153,6 +177,8 @@ func TestWatchAuth_SurvivesASnapshotWithImportedUsers(t *testing.T) {
 	r.enable()
 	hub := r.hub.Open(silent{}, 0)
 	r.create(r.g.NewWatchAuth(Credential{name: "alice"}, hub), "a", nil)
+	r.user("bob") // the stream is not visited for this change
+	r.users.OnAuthChange(r.state.View())
 
 	other, v := newRig(t), r.state.View()
 	users, roles := v.Stored()

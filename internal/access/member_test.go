@@ -144,7 +144,7 @@ func (m *laggingMember) connect(commonName string) {
 }
 
 // selfSigned returns the TLS settings for both ends of a connection.
-func selfSigned(t *testing.T, commonName string) *tls.Config {
+func selfSigned(t testing.TB, commonName string) *tls.Config {
 	public, private, err := ed25519.GenerateKey(nil)
 	require.NoError(t, err)
 	cert := &x509.Certificate{Subject: pkix.Name{CommonName: commonName}, DNSNames: []string{"localhost"}, NotAfter: time.Now().Add(time.Hour)}

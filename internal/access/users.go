@@ -42,7 +42,7 @@ func (u *Users) OnAuthChange(v *auth.View) {
 	if before != nil && before.Disabled != v.Disabled && u.Tokens != nil { // a repair replaces the state before Tokens is set
 		u.Tokens.Disabled()
 	}
-	if !v.Enabled {
+	if !v.Enabled || before != nil && before.Epoch() == v.Epoch() { // no watcher has lost a permission
 		return
 	}
 	u.mu.Lock()

@@ -8,7 +8,7 @@ import (
 	"etcd.alt/internal/watch"
 )
 
-// WatchAuth checks the watchers of a stream whenever permissions change. Permissions may be revoked
+// WatchAuth checks the watchers of a stream whenever permissions may have been lost. Permissions may be revoked
 // while a watcher is being created, so both the recheck and the creation hold mu.
 type WatchAuth struct {
 	g       *Guard
@@ -17,13 +17,13 @@ type WatchAuth struct {
 	revoked chan error
 
 	mu sync.Mutex
-	// user is the caller's user, or "" until a check needs it. The field seen is the last auth revision at which
-	// that user was known to exist. A user with that name and a later auth.User.Made is another one. The value of Made
+	// user is the caller's user, or "" until a check needs it. The field seen is the last epoch in which that user
+	// was known to exist. A user with that name and an auth.User.Made after that epoch is another one. The value of Made
 	// alone does not identify a user, because members that have imported it at different times have different values.
 	user string
-	seen uint64
-	// permissions are the user's permissions at the last check.
-	permissions *auth.Rights
+	seen *auth.Epoch
+	// permissions is the version of the user's permissions at the last check.
+	permissions *auth.Version
 }
 
 // NewWatchAuth starts the checks for the watchers of a stream. The caller calls Close when the
@@ -81,7 +81,7 @@ func (st *WatchAuth) subjectLocked(users *auth.View) (auth.Subject, error) {
 		return auth.Subject{}, err
 	}
 	if u, ok := users.User(by.User); ok {
-		st.user, st.seen, st.permissions = u.Name, users.Revision, users.Rights(u.Name)
+		st.user, st.seen, st.permissions = u.Name, users.Epoch(), users.Rights(u.Name).Version()
 	} else {
 		st.permissions = nil // auth is disabled or the user is unknown; forces a full recheck
 	}
@@ -102,10 +102,10 @@ func (st *WatchAuth) recheckLocked(users *auth.View) {
 		return
 	}
 	by, err := auth.Subject{User: st.user, Revision: users.Revision}, error(nil)
-	if u, ok := users.User(st.user); ok && u.Made <= st.seen {
-		st.seen = users.Revision
+	if u, ok := users.User(st.user); ok && u.Made <= st.seen.Last() {
+		st.seen = users.Epoch()
 		before := st.permissions
-		st.permissions = users.Rights(st.user)
+		st.permissions = users.Rights(st.user).Version()
 		if st.permissions == before || st.permissions.Extends(before) {
 			return
 		}

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -76,6 +77,7 @@ func TestWatchAuth_SkipsStreamsWithoutWatchers(t *testing.T) {
 	}
 	provider.read = 0
 	change(func(b *store.Batch) error { return state.AddRole(b, "any") })
+	change(func(b *store.Batch) error { return state.DeleteRole(b, "any") })
 	users.OnAuthChange(state.View())
 	require.Zero(t, provider.read, "tokens judged while entries wait, of %d streams without a watcher", streams)
 }
@@ -131,4 +133,37 @@ func TestWatchAuth_AnEndedTokenGainsNoWatcherWhileAuthIsDisabled(t *testing.T) {
 	m.create(st, "b", nil)
 	m.enable()
 	require.Empty(t, alive(hub))
+}
+
+// BenchmarkOnAuthChange measures changes of an unrelated user, beside 5,000 watching users with three roles each.
+func BenchmarkOnAuthChange(b *testing.B) {
+	r := newRig(b)
+	r.begin()
+	r.do(func(b *store.Batch) error { return r.state.AddRole(b, "shared") })
+	r.grant("r", "a", "")
+	r.enable()
+	for i := range 5000 {
+		name := strconv.Itoa(i)
+		r.do(func(b *store.Batch) error { return r.state.AddRole(b, name) })
+		r.user(name, "r", "shared", name)
+	}
+	r.users.OnAuthChange(r.state.View())
+	for i := range 5000 {
+		r.create(r.g.NewWatchAuth(Credential{name: strconv.Itoa(i)}, r.hub.Open(silent{}, 0)), "a", nil)
+	}
+	added := 0
+	b.Run("add", func(b *testing.B) {
+		for b.Loop() {
+			added++
+			r.user("new" + strconv.Itoa(added))
+			r.users.OnAuthChange(r.state.View())
+		}
+	})
+	b.Run("revoke", func(b *testing.B) {
+		for b.Loop() {
+			r.grantRoot("alice")
+			r.revokeRoot("alice")
+			r.users.OnAuthChange(r.state.View())
+		}
+	})
 }

@@ -29,6 +29,8 @@ type Rights struct {
 	// separate means that there are many roles, but no room for their union; see mostUnited.
 	separate bool
 
+	version atomic.Pointer[Version] // set by the first call of Version
+
 	once sync.Once
 	all  [rights][]span // the merged spans of all roles; see united
 }
@@ -102,24 +104,47 @@ func (r *Rights) Equal(o *Rights) bool {
 	return r.root == o.root && slices.Equal(r.roles, o.roles)
 }
 
-// Extends reports whether r differs from old only by added roles and added ranges, if at all. Then r allows everything
+// Version identifies the roles of a Rights, and their state. Unlike a Rights, it does not keep each state of a growing
+// role in memory.
+type Version struct {
+	root  bool
+	roles []roleVersion
+}
+
+type roleVersion struct {
+	origin      *Role
+	permissions int
+}
+
+// Version returns the Version of r, or nil if r is nil. All users of r share it.
+func (r *Rights) Version() *Version {
+	if r == nil {
+		return nil
+	}
+	v := r.version.Load()
+	if v == nil {
+		v = &Version{r.root, make([]roleVersion, len(r.roles))}
+		for i, role := range r.roles {
+			v.roles[i] = roleVersion{role.origin(), len(role.Permissions)}
+		}
+		r.version.Store(v)
+	}
+	return v
+}
+
+// Extends reports whether v differs from old only by added roles and added ranges, if at all. Then v allows everything
 // that old does. The time does not depend on the number of permissions. If either is nil, the result is false.
-func (r *Rights) Extends(old *Rights) bool {
-	if r == nil || old == nil || old.root && !r.root {
+func (v *Version) Extends(old *Version) bool {
+	if v == nil || old == nil || old.root && !v.root {
 		return false
 	}
 	missing := old.roles
-	for _, role := range r.roles {
-		if len(missing) > 0 && role.extends(missing[0]) {
+	for _, role := range v.roles {
+		if len(missing) > 0 && role.origin == missing[0].origin && role.permissions >= missing[0].permissions {
 			missing = missing[1:]
 		}
 	}
 	return len(missing) == 0
-}
-
-// extends reports whether r is old, or a later version that has only got new ranges.
-func (r *Role) extends(old *Role) bool {
-	return r.origin() == old.origin() && len(r.Permissions) >= len(old.Permissions)
 }
 
 func (r *Role) origin() *Role { return cmp.Or(r.base, r) }

@@ -49,13 +49,13 @@ func TestExtends_HoldsAfterAdditionsAndNeverAfterALoss(t *testing.T) {
 			}
 		}
 		now := s.View().Rights("u")
-		require.True(t, !adds || now.Extends(history[len(history)-1]))
+		require.True(t, !adds || now.Version().Extends(history[len(history)-1].Version()))
 		history = append(history, now)
 	}
 	for i, old := range history {
-		require.False(t, old.Extends(nil))
+		require.False(t, old.Version().Extends(nil))
 		for j, now := range history {
-			if !now.Extends(old) {
+			if !now.Version().Extends(old.Version()) {
 				continue
 			}
 			for right := range rights {

@@ -33,6 +33,8 @@ type State struct {
 
 	view *View // the present view; nil after a change
 	sets *sets // the Rights cache of the last view
+	// epoch is that of the last view. It is nil after a change that may have removed a user or a permission.
+	epoch *Epoch
 }
 
 func newState() *State {
@@ -47,7 +49,11 @@ func (s *State) View() *View {
 			before.before.Store(nil)
 			s.sets.before.Store(before)
 		}
-		s.view = &View{id: &ID{}, sets: s.sets, Enabled: s.enabled, Revision: s.revision, Disabled: s.disabled, bytes: s.bytes, users: s.users.Copy(), roles: s.roles.Copy()}
+		if s.epoch == nil {
+			s.epoch = new(Epoch)
+		}
+		s.epoch.last.Store(s.revision)
+		s.view = &View{id: &ID{}, epoch: s.epoch, sets: s.sets, Enabled: s.enabled, Revision: s.revision, Disabled: s.disabled, bytes: s.bytes, users: s.users.Copy(), roles: s.roles.Copy()}
 	}
 	return s.view
 }
@@ -64,7 +70,7 @@ func (s *State) Enable(b *store.Batch) error {
 	case !root.Is(Root):
 		return errs.RootRoleNotExist
 	}
-	s.enabled, s.view = true, nil
+	s.enabled, s.view, s.epoch = true, nil, nil
 	s.writeMeta(b)
 	return nil
 }
@@ -94,7 +100,7 @@ func (s *State) AddUser(b *store.Batch, r *etcdserverpb.AuthUserAddRequest) erro
 		}
 	}
 	s.setUser(b, u)
-	s.changed(b)
+	s.extended(b)
 	return nil
 }
 
@@ -125,7 +131,7 @@ func (s *State) ChangePassword(b *store.Batch, r *etcdserverpb.AuthUserChangePas
 		}
 	}
 	s.setUser(b, &u)
-	s.changed(b)
+	s.extended(b)
 	return nil
 }
 
@@ -160,7 +166,7 @@ func (s *State) GrantRole(b *store.Batch, name, role string) error {
 	u := *old
 	u.Roles = slices.Insert(slices.Clone(old.Roles), i, role)
 	s.setUser(b, &u)
-	s.changed(b)
+	s.extended(b)
 	return nil
 }
 
@@ -197,7 +203,7 @@ func (s *State) AddRole(b *store.Batch, name string) error {
 		return errs.RoleAlreadyExist
 	}
 	s.setRole(b, &Role{Name: name})
-	s.changed(b)
+	s.extended(b)
 	return nil
 }
 
@@ -242,11 +248,13 @@ func (s *State) GrantPermission(b *store.Batch, name string, p *authpb.Permissio
 	given := &authpb.Permission{PermType: p.PermType, Key: bytes.Clone(p.Key), RangeEnd: bytes.Clone(p.RangeEnd)}
 	i, replaces := old.find(p.Key, p.RangeEnd)
 	role := &Role{Name: old.Name, Permissions: slices.Insert(old.without(p.Key, p.RangeEnd), i, given)}
-	if !replaces {
-		role.base = old.origin()
-	}
 	s.setRole(b, role)
-	s.changed(b)
+	if replaces {
+		s.changed(b)
+	} else {
+		role.base = old.origin()
+		s.extended(b)
+	}
 	return nil
 }
 

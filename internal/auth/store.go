@@ -88,8 +88,14 @@ func (s *State) load(key string, value []byte) error {
 	return nil
 }
 
-// changed increments the auth revision, discards the cached view and writes the meta record.
+// changed increments the auth revision, discards the cached view, ends the Epoch and writes the meta record.
 func (s *State) changed(b *store.Batch) {
+	s.epoch = nil
+	s.extended(b)
+}
+
+// extended does the same as changed, but continues the Epoch. The change must not remove a user or a permission.
+func (s *State) extended(b *store.Batch) {
 	s.revision++
 	s.view = nil
 	s.writeMeta(b)

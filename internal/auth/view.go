@@ -3,6 +3,7 @@ package auth
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tidwall/btree"
 
@@ -57,6 +58,7 @@ type View struct {
 	Disabled uint64
 
 	id     *ID
+	epoch  *Epoch
 	bytes  int
 	users  *btree.Map[string, *User]
 	roles  *btree.Map[string, *Role]
@@ -69,6 +71,16 @@ type ID struct{ _ byte }
 
 // ID returns the ID of the view.
 func (v *View) ID() *ID { return v.id }
+
+// Epoch identifies consecutive views of a State. Each has all users and permissions of the one before, and the same
+// value of Enabled. A loaded state begins a new Epoch.
+type Epoch struct{ last atomic.Uint64 }
+
+// Epoch returns the Epoch of the view.
+func (v *View) Epoch() *Epoch { return v.epoch }
+
+// Last returns the auth revision of the newest view of the Epoch.
+func (e *Epoch) Last() uint64 { return e.last.Load() }
 
 // Bytes returns the approximate memory use of all users and roles.
 func (v *View) Bytes() int { return v.bytes }
