@@ -88,6 +88,9 @@ func (p *signed) Issue(l Login) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("token: sign: %w", err)
 	}
+	if len(text) > longest { // Read would refuse it; JSON needs up to six bytes for a byte of the name
+		return "", fmt.Errorf("token: the user name is too long: its token would have %d bytes; the maximum is %d", len(text), longest)
+	}
 	return text, nil
 }
 
