@@ -341,9 +341,13 @@ func (s *Service) logIn(ctx context.Context, a access.CallInfo, name, pass strin
 		if err != nil {
 			return "", 0, err
 		}
+		// The barrier comes before the queue. Otherwise each hash would occupy its slot for a round trip to the leader.
+		if err := s.proposer.CatchUp(ctx); err != nil {
+			return "", 0, err
+		}
 		var hash []byte
 		same, err := s.c.Passwords.Compare(ctx, name, access.Network(a), func() (_ []byte, err error) {
-			hash, err = s.storedHash(ctx, name)
+			hash, err = s.storedHash(name)
 			return hash, err
 		}, pass)
 		if err != nil {
@@ -365,12 +369,9 @@ func (s *Service) logIn(ctx context.Context, a access.CallInfo, name, pass strin
 	}
 }
 
-// storedHash returns the hash of a user's password after a read barrier, nil for an unknown
+// storedHash returns the hash of a user's password in the published view, nil for an unknown
 // user.
-func (s *Service) storedHash(ctx context.Context, name string) ([]byte, error) {
-	if err := s.proposer.CatchUp(ctx); err != nil {
-		return nil, err
-	}
+func (s *Service) storedHash(name string) ([]byte, error) {
 	users := s.c.Machine.View().Auth
 	u, ok := users.User(name)
 	switch {

@@ -44,6 +44,7 @@ type forgetful struct {
 	conn     *grpc.ClientConn
 	promote  func() error                                // answers the promotion that member 1 forwards
 	alone    atomic.Bool                                 // the leader answers no read barrier
+	ignored  atomic.Int64                                // the read barriers that arrived meanwhile
 	stalled  atomic.Bool                                 // the leader logs no proposal
 	dropped  atomic.Int64                                // the proposals that arrived meanwhile
 	proposed chan struct{}                               // holds something once a change has arrived
@@ -130,6 +131,7 @@ func (f *forgetful) receive(messages []*raftpb.Message) {
 		switch m.GetType() {
 		case raftpb.MsgReadIndex:
 			if f.alone.Load() {
+				f.ignored.Add(1)
 				continue
 			}
 			f.mu.Lock()
