@@ -1,14 +1,17 @@
 package server
 
-import "time"
+import (
+	"time"
 
-// Paced background work runs for workSpan and then sleeps for restSpan, so it takes a third of one
-// processor. It may delay each step of a request by workSpan. A shorter restSpan would not shorten the sleep,
-// because the runtime's network poller waits in whole milliseconds.
-const (
-	workSpan = 500 * time.Microsecond
-	restSpan = time.Millisecond
+	"etcd.alt/internal/processors"
 )
+
+// restSpan is the sleep of paced background work. A shorter one would not shorten the sleep, because the runtime's
+// network poller waits in whole milliseconds.
+const restSpan = time.Millisecond
+
+// Paced background work takes one part in paceShare of the processors. A single processor counts as two.
+const paceShare = 6
 
 // retrySpan is the pause before the store retries a compaction that has read corrupt data.
 const retrySpan = 10 * time.Millisecond
@@ -17,7 +20,16 @@ const retrySpan = 10 * time.Millisecond
 const sampleSpan = 2 * time.Millisecond
 
 // pace returns a function for background work to call between its steps. Only one goroutine may use that function.
-func pace() (rest func()) {
+func pace() (rest func()) { return paceOn(processors.Own()) }
+
+// paceOn is pace for n processors. With two of them, the work runs for 0.5 ms between its rests, and may delay each step
+// of a request by that time. With more, requests find other processors.
+func paceOn(n int) (rest func()) {
+	if n >= paceShare {
+		return func() {}
+	}
+	n = max(n, 2)
+	workSpan := restSpan * time.Duration(n) / time.Duration(paceShare-n)
 	began := time.Now()
 	return func() {
 		if time.Since(began) >= workSpan {
