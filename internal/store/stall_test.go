@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
@@ -117,4 +118,36 @@ func TestMayStall_EndsAfterABurstBesideASlowFlush(t *testing.T) {
 	put(t, s, 2, strings.Repeat("x", 2*memTable))
 	close(release)
 	require.Eventually(t, func() bool { return !s.MayStall() }, 30*time.Second, time.Millisecond)
+}
+
+// heldCompaction is a file system on which the first compaction of the engine blocks until release is closed.
+type heldCompaction struct {
+	vfs.FS
+	begun   atomic.Bool
+	release chan struct{}
+}
+
+// Create implements vfs.FS.
+func (f *heldCompaction) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == "pebble-compaction" && !f.begun.Swap(true) {
+		<-f.release
+	}
+	return f.FS.Create(name, category)
+}
+
+// The table with the applied record of each flush overlaps the earlier ones. These tables must be merged while a
+// compaction of many entries runs.
+func TestFlush_DoesNotWaitForALongCompaction(t *testing.T) {
+	fs := &heldCompaction{FS: disk.New(), release: make(chan struct{})}
+	s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 256 << 10})
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		close(fs.release)
+		require.NoError(t, s.Close())
+	})
+	for main := range int64(3 * l0Stop) {
+		put(t, s, main+1, "value")
+		require.NoError(t, returns(t, s.Flush))
+	}
+	require.True(t, fs.begun.Load())
 }
