@@ -20,7 +20,8 @@ type garbage struct {
 	replacedTotal, tombstoneTotal int64
 	// compactions has the compactions that are not swept yet.
 	compactions []compaction
-	// written is the number of new versions since the last slice of a sweep, or since a slice became possible.
+	// written is the number of new versions since the last slice of a sweep, or since a slice became possible. While
+	// a later compaction waits, it includes those that exceeded the growth of earlier slices.
 	written int
 }
 
@@ -122,7 +123,7 @@ func (u *Update) Compact(revision int64) error {
 		return errs.FutureRev
 	}
 	g := &u.garbage
-	if len(g.compactions) == 0 {
+	if len(g.compactions) <= 1 {
 		g.written = 0
 	}
 	g.compactions = append(g.compactions, compaction{
@@ -202,12 +203,18 @@ const (
 // the garbage that the batch may have made.
 func (g *garbage) nextSlice(n int) (versions, leaves int) {
 	written := g.written
-	g.written = 0
 	if len(g.compactions) == 1 {
+		g.written = 0
 		return n, sweepLeaves + written/4
 	}
-	extra := 2 * min(written, mostGrowth*n)
-	return n + extra, sweepLeaves + extra
+	written = min(written, mostGrowth*n)
+	g.written -= written
+	return n + 2*written, sweepLeaves + 2*written
+}
+
+// SweepLags reports whether a later compaction is waiting, and one Sweep of n versions cannot make up for the recent writes.
+func (u *Update) SweepLags(n int) bool {
+	return len(u.garbage.compactions) > 1 && u.garbage.written > mostGrowth*n
 }
 
 // sweepTo deletes a slice of the versions that are due at revision, and reports whether more can be
