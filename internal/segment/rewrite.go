@@ -35,12 +35,7 @@ func sparsest(parts []part, files int, full, room int64, urgent bool) (best wind
 	if len(parts) > files {
 		perFile = full
 	}
-	var live, garbage int64
-	for i := range parts {
-		l := parts[i].needed()
-		live += l
-		garbage += parts[i].end - headerBytes - l
-	}
+	live, garbage := usage(parts)
 	lowest := float64(patience)
 	if urgent {
 		lowest = urgency
@@ -78,6 +73,16 @@ func sparsestFor(parts []part, full, room, perFile int64, price float64) (best w
 		}
 	}
 	return best, ok
+}
+
+// usage returns the bytes of the needed records in parts, and those of the garbage.
+func usage(parts []part) (live, garbage int64) {
+	for i := range parts {
+		l := parts[i].needed()
+		live += l
+		garbage += parts[i].end - headerBytes - l
+	}
+	return live, garbage
 }
 
 // needed returns the bytes of the records that are still needed.

@@ -20,3 +20,57 @@ func TestClean_FreesSpaceInSteps(t *testing.T) {
 	require.Equal(t, 2, steps, "the last step is the close")
 	require.NoFileExists(t, path)
 }
+
+// freeSpace is a file system that reports a fixed free space.
+type freeSpace struct {
+	vfs.FS
+	bytes uint64
+}
+
+func (f freeSpace) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: f.bytes, TotalBytes: 1 << 50}, nil
+}
+
+// logWithWaste returns a log with replaced segments of the given sizes. The files are sparse.
+func logWithWaste(t *testing.T, free uint64, sizes ...int64) *Log {
+	l := New(Options{FS: freeSpace{vfs.Default, free}, Dir: t.TempDir()})
+	l.Counted()
+	for i, size := range sizes {
+		path := l.path(segmentName(uint64(i + 1)))
+		require.NoError(t, os.WriteFile(path, nil, 0o600))
+		require.NoError(t, os.Truncate(path, size))
+		l.waste.add(path)
+	}
+	return l
+}
+
+func TestClean_StepsGrowWithTheBacklog(t *testing.T) {
+	const gib, small = 1 << 30, 8 * unlink.StepBytes
+	for name, tc := range map[string]struct {
+		free          uint64
+		live, garbage int64 // in the current segments
+		queued        int64 // behind the first file
+		rests         int   // for the first file
+	}{
+		"ordinary backlog":          {free: 100 * gib, garbage: gib, rests: 7},
+		"less garbage than records": {free: 100 * gib, live: 20 * gib, garbage: 20 * gib, rests: 7},
+		"garbage in segments":       {free: 100 * gib, garbage: 2 * gib, rests: 3},
+		"more garbage in segments":  {free: 100 * gib, garbage: 3 * gib, rests: 1},
+		"garbage in replaced files": {free: 100 * gib, queued: 20 * gib},
+		"little free space":         {free: 2 * gib, live: 20 * gib, garbage: gib, rests: 3},
+		"no free space":             {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := logWithWaste(t, tc.free, small, tc.queued)
+			// The second link keeps the test short, because such a file is deleted without steps.
+			require.NoError(t, os.Link(l.path(segmentName(2)), l.path("link")))
+			current := part{file: &file{}, end: headerBytes + tc.live + tc.garbage}
+			current.live.Store(tc.live)
+			l.publish([]part{current}, 0, 0)
+			rests := 0
+			require.NoError(t, l.clean(func() { rests++ }))
+			require.Equal(t, tc.rests, rests)
+			require.NoFileExists(t, l.path(segmentName(1)))
+		})
+	}
+}

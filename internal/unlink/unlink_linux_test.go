@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -28,10 +29,13 @@ func requireWhole(t *testing.T, info os.FileInfo, err error) {
 }
 
 func TestUnlink(t *testing.T) {
+	file := func(ctx context.Context, fs vfs.FS, path string, rest func()) error {
+		return File(ctx, fs, path, StepBytes, rest)
+	}
 	directory := func(ctx context.Context, fs vfs.FS, path string, rest func()) error {
 		return All(ctx, fs, filepath.Dir(path), rest)
 	}
-	for name, unlink := range map[string]func(context.Context, vfs.FS, string, func()) error{"File": File, "All": All, "All of a directory": directory} {
+	for name, unlink := range map[string]func(context.Context, vfs.FS, string, func()) error{"File": file, "All": All, "All of a directory": directory} {
 		// steps deletes path, and returns the number of rests.
 		steps := func(t *testing.T, path string) (n int) {
 			require.NoError(t, unlink(t.Context(), vfs.Default, path, func() {
@@ -92,7 +96,30 @@ func TestFile_StaysDeletedAfterACrash(t *testing.T) {
 	dir, err := fs.OpenDir("/")
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(f.Close(), dir.Sync(), dir.Close()))
-	require.NoError(t, File(t.Context(), fs, "/file", nil))
+	require.NoError(t, File(t.Context(), fs, "/file", StepBytes, nil))
 	_, err = fs.CrashClone(vfs.CrashCloneCfg{}).Stat("/file")
 	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+// freeSpace is a file system that reports a fixed free space.
+type freeSpace struct {
+	vfs.FS
+	bytes uint64
+}
+
+func (f freeSpace) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: f.bytes, TotalBytes: 1 << 50}, nil
+}
+
+func TestAll_StepsGrowIfSpaceIsShort(t *testing.T) {
+	for free, want := range map[uint64]int{5 * fileBytes: 2 + 2, 4 * fileBytes: 1 + 2, 2 * fileBytes: 0 + 1, 0: 0} {
+		dir := t.TempDir()
+		require.NoError(t, os.Rename(largeFile(t), filepath.Join(dir, "a")))
+		require.NoError(t, os.Rename(largeFile(t), filepath.Join(dir, "b")))
+		require.NoError(t, os.Link(largeFile(t), filepath.Join(dir, "c"))) // frees nothing, so it does not count
+		rests := 0
+		require.NoError(t, All(t.Context(), freeSpace{vfs.Default, free}, dir, func() { rests++ }))
+		assert.Equal(t, want, rests, "with %d free bytes", free)
+		require.NoDirExists(t, dir)
+	}
 }
