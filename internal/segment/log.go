@@ -33,6 +33,8 @@ type Options struct {
 	// Shared, if set, reports whether a copy has links to the segments, or another writer needs the free space. On a nearly
 	// full disk, Rewrite then writes no records.
 	Shared func() bool
+	// Stopping, if set, reports whether the log is about to be closed. Rewrite then stops deleting files in steps.
+	Stopping func() bool
 }
 
 // Log is the records of a store. Its methods may be called from any goroutine. Records are appended in the order of their revisions.

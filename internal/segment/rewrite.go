@@ -143,10 +143,17 @@ func (l *Log) Room() int64 {
 
 // rewrite replaces the segments that pick has chosen among those that are sealed.
 func (l *Log) rewrite(needed func(from, to int64, fn func(Revision) error) error, rest func(), pick func([]part) (window, bool)) (bool, error) {
+	if rest != nil { // a deletion in steps may take minutes, so it must not hold the lock
+		if err := l.clean(rest); err != nil {
+			return false, err
+		}
+	}
 	l.rewriting.Lock()
 	defer l.rewriting.Unlock()
-	if err := l.clean(rest); err != nil {
-		return false, err
+	if rest == nil { // under the lock, so that pick also gets the space of a rewrite that has just ended
+		if err := l.clean(nil); err != nil {
+			return false, err
+		}
 	}
 	r, parts, err := l.sealed()
 	if err != nil {

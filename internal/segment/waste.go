@@ -16,6 +16,9 @@ type waste struct {
 	paths  []string
 	unused func()       // see Options.Unused
 	inUse  atomic.Int64 // replaced segments that a reader still needs
+
+	deleting sync.Mutex   // held by clean; taken after Log.rewriting
+	hurried  atomic.Int64 // calls of clean without rests that are running or waiting
 }
 
 func (w *waste) add(path string) {
@@ -35,20 +38,57 @@ func (w *waste) take() []string {
 	return paths
 }
 
+// putBack returns paths from take that were not deleted.
+func (w *waste) putBack(paths []string) {
+	w.Lock()
+	defer w.Unlock()
+	w.paths = append(paths, w.paths...)
+}
+
 // clean deletes the replaced segments that no reader needs any more, durably. If rest is set, clean frees their space in
-// steps, and calls rest after each step.
+// steps, and calls rest after each step. If Options.Stopping holds or a call without rest waits, such a call frees the
+// remainder of its current file at once, and leaves the other files to the next call.
 func (l *Log) clean(rest func()) error {
-	paths := l.waste.take()
+	w := &l.waste
+	if rest == nil {
+		w.hurried.Add(1)
+		defer w.hurried.Add(-1)
+	}
+	w.deleting.Lock()
+	defer w.deleting.Unlock()
+	paths := w.take()
 	for i, path := range paths {
-		var step int64
-		if rest != nil {
-			step = l.step(paths[i:])
+		var err error
+		switch {
+		case rest == nil:
+			err = unlink.File(context.Background(), l.o.FS, path, 0, nil)
+		case l.interrupted():
+			w.putBack(paths[i:])
+			return nil
+		default:
+			err = l.deleteInSteps(path, l.step(paths[i:]), rest)
 		}
-		if err := unlink.File(context.Background(), l.o.FS, path, step, rest); err != nil {
+		if err != nil {
 			return fmt.Errorf("segment: %w", err)
 		}
 	}
 	return nil
+}
+
+// interrupted reports whether a deletion in steps must end.
+func (l *Log) interrupted() bool {
+	return l.waste.hurried.Load() > 0 || l.o.Stopping != nil && l.o.Stopping()
+}
+
+// deleteInSteps deletes a file, and frees its space in steps until it is interrupted.
+func (l *Log) deleteInSteps(path string, step int64, rest func()) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	return unlink.File(ctx, l.o.FS, path, step, func() {
+		if rest(); l.interrupted() {
+			cancel()
+		}
+	})
 }
 
 // step returns how many bytes clean frees at a time while the replaced files in paths remain. Garbage in the current

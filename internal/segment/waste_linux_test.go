@@ -2,6 +2,7 @@ package segment
 
 import (
 	"os"
+	"runtime"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -73,4 +74,33 @@ func TestClean_StepsGrowWithTheBacklog(t *testing.T) {
 			require.NoFileExists(t, l.path(segmentName(1)))
 		})
 	}
+}
+
+func TestLink_DoesNotWaitForADeletionInSteps(t *testing.T) {
+	l, rests := logWithWaste(t, 1<<40, 3*unlink.StepBytes), 0
+	_, err := l.Rewrite(nil, func() {
+		rests++
+		require.True(t, l.rewriting.TryLock(), "Link would block")
+		l.rewriting.Unlock()
+		require.NoError(t, l.Link(t.TempDir(), func() error { return nil }))
+	})
+	require.NoError(t, err)
+	require.Equal(t, 2, rests)
+}
+
+func TestRewriteAll_EndsADeletionInSteps(t *testing.T) {
+	l, rests := logWithWaste(t, 1<<40, 3*unlink.StepBytes, 3*unlink.StepBytes), 0
+	rewritten := make(chan error, 1)
+	require.NoError(t, l.clean(func() {
+		if rests++; rests == 1 {
+			go func() { rewritten <- l.RewriteAll(nil, nil) }()
+			for l.waste.hurried.Load() == 0 {
+				runtime.Gosched()
+			}
+		}
+	}))
+	require.NoError(t, <-rewritten)
+	require.Equal(t, 1, rests)
+	require.NoFileExists(t, l.path(segmentName(1)))
+	require.NoFileExists(t, l.path(segmentName(2)))
 }

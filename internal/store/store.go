@@ -56,7 +56,7 @@ func Open(o Options) (*Store, error) {
 	s := &Store{opts: o.withDefaults()}
 	s.records = segment.New(segment.Options{
 		FS: s.opts.FS, Dir: s.opts.Dir, Bytes: s.opts.SegmentBytes, Files: s.opts.MaxOpenFiles / 4, ReadOnly: s.opts.ReadOnly,
-		Unused: s.tidying.wake, LittleSpace: s.littleSpace, Shared: s.opts.Shared,
+		Unused: s.tidying.wake, LittleSpace: s.littleSpace, Shared: s.opts.Shared, Stopping: s.tidying.stopping,
 	})
 	s.death.signal, s.failed = make(chan struct{}), make(chan struct{})
 	s.users.idle = make(chan struct{})
