@@ -72,6 +72,7 @@ type Call struct {
 	sendable     *sync.Cond
 	waits        []roomWait
 	stopped      bool // by StopRecv
+	received     bool // a message of the stream has entered inbox
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -115,12 +116,12 @@ func (a address) Network() string { return "tcp" }
 func (a address) String() string { return string(a) }
 
 // Send passes a request message to the method, which takes ownership of it. Send blocks until a
-// stream handler has received the previous message. io.EOF means that the call has ended; Recv
-// returns the reason.
+// stream handler has received the previous message. io.EOF means that the call has ended or
+// that a message was refused; Recv returns the reason.
 func (l *LocalCall) Send(m []byte) error {
 	c, call := l.c, l.call
 	if limit := c.s.limits.MaxMessage; len(m) > limit {
-		call.FailStatus(tooLarge(uint32(len(m)), limit))
+		l.FailSend(tooLarge(uint32(len(m)), limit))
 		return io.EOF
 	}
 	if call.m.Inline != nil {
@@ -136,21 +137,26 @@ func (l *LocalCall) Send(m []byte) error {
 	for len(call.inbox) > 0 && !call.answered && !call.closed {
 		c.local.moved.Wait()
 	}
-	if call.answered || call.closed {
+	if call.answered || call.closed || call.inboxEnd != nil {
 		return io.EOF
 	}
+	call.received = true
 	call.recvHeld += int64(len(m))
 	call.inbox = append(call.inbox, inMessage{data: m, bytes: int64(len(m))})
 	call.recvable.Signal()
 	return nil
 }
 
+// FailSend ends the request with an error. A stream handler receives the earlier messages before that error. If
+// there are none, the call fails at once.
+func (l *LocalCall) FailSend(st *status.Status) { l.c.refuseMessage(l.call, st) }
+
 // CloseSend ends the request. An inline method runs now, on the caller's goroutine.
 func (l *LocalCall) CloseSend() {
 	c, call := l.c, l.call
 	if call.m.Stream != nil {
 		c.mu.Lock()
-		call.inboxEnd = io.EOF
+		call.inboxEnd = cmp.Or(call.inboxEnd, io.EOF)
 		call.recvable.Signal()
 		c.mu.Unlock()
 		return

@@ -202,6 +202,11 @@ func (c *Conn) streamData(call *Call, data []byte, end bool) {
 	a := &call.asm
 	c.mu.Lock()
 	call.recvHeld += int64(len(data))
+	if call.inboxEnd != nil { // an earlier message was refused
+		c.creditLocked(int64(len(data)))
+		c.mu.Unlock()
+		return
+	}
 	c.mu.Unlock()
 	for len(data) > 0 {
 		hadPrefix := a.have == 5
@@ -219,6 +224,7 @@ func (c *Conn) streamData(call *Call, data []byte, end bool) {
 			bytes := call.early + n
 			c.completeLocked(call)
 			call.inbox = append(call.inbox, inMessage{data: a.buf, bytes: bytes, compressed: a.prefix[0] == 1})
+			call.received = true
 			call.recvable.Signal()
 			*a = assembler{}
 		default:
@@ -231,10 +237,10 @@ func (c *Conn) streamData(call *Call, data []byte, end bool) {
 		c.mu.Unlock()
 		switch {
 		case state == feedTooBig || state == feedBadFlag:
-			c.refuseCall(call, c.feedStatus(a, state))
+			c.refuseMessage(call, c.feedStatus(a, state))
 			return
 		case !fits:
-			c.refuseCall(call, status.New(codes.ResourceExhausted, "too many large requests arriving on one connection"))
+			c.refuseMessage(call, status.New(codes.ResourceExhausted, "too many large requests arriving on one connection"))
 			return
 		case state == feedDone:
 			c.served()
@@ -250,6 +256,23 @@ func (c *Conn) streamData(call *Call, data []byte, end bool) {
 		call.recvable.Signal()
 		c.mu.Unlock()
 	}
+}
+
+// refuseMessage drops the incomplete message of a call, and all later ones. If it is the first message, the call
+// fails at once. Otherwise Recv returns the error after the earlier messages, so that the handler can answer them.
+func (c *Conn) refuseMessage(call *Call, st *status.Status) {
+	c.mu.Lock()
+	if !call.received {
+		c.mu.Unlock()
+		c.refuseCall(call, st)
+		return
+	}
+	defer c.mu.Unlock()
+	dropped := call.early
+	c.completeLocked(call)
+	c.creditLocked(dropped)
+	call.asm, call.inboxEnd = assembler{}, st.Err()
+	call.recvable.Signal()
 }
 
 // Send sends m. It blocks while the stream has more than Limits.StreamBuffer queued, or more than
