@@ -109,7 +109,7 @@ func serveStream(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall
 		fail(w, err)
 		return
 	}
-	stream(ctx, w, replies, func() {}, func() error { return nil })
+	stream(ctx, w, replies, func() {})
 }
 
 // source is the body of a request. It records when the body has ended.
@@ -132,7 +132,7 @@ func (s *source) Read(p []byte) (int, error) {
 const bodyLinger = 250 * time.Millisecond
 
 // serveBidi passes the body to the call while it sends the replies. The end of the body closes only the sending
-// side of the call.
+// side of the call. An invalid request ends the call after the answers to the earlier ones.
 //
 // The reply may end before the body. HTTP/1.1 must then close the connection, because the rest of
 // the body would be taken for the next request; the header of the reply announces that. If the body
@@ -143,7 +143,6 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 	// marks the response as a stream.
 	http.NewResponseController(w).EnableFullDuplex()
 	fed := make(chan struct{})
-	var bad atomic.Pointer[status.Status] // the error of an invalid request
 	go func() {
 		defer close(fed)
 		for {
@@ -153,8 +152,9 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 				call.CloseSend()
 				return
 			case err != nil:
-				bad.Store(status.Convert(err))
-				call.Cancel()
+				if ctx.Err() == nil { // otherwise the client has left or timed out, and the call ends with ctx
+					call.FailSend(status.Convert(err))
+				}
 				return
 			}
 			if call.Send(req) != nil {
@@ -166,7 +166,7 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 		if !source.ended.Load() {
 			w.Header().Set("Connection", "close") // HTTP/2 has no such header
 		}
-	}, func() error { return bad.Load().Err() })
+	})
 	// The feeding goroutine may be blocked on the body or on the call.
 	call.Cancel()
 	if source.ended.Load() {
@@ -179,8 +179,8 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 }
 
 // stream sends a line for each reply, and one for a final error. It calls the callback begin before it writes the
-// header. If the call fails and the callback bad returns an error, that error is sent instead of the call's.
-func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin func(), bad func() error) {
+// header.
+func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin func()) {
 	replies.streamed = true
 	begun := false
 	for {
@@ -193,9 +193,6 @@ func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin 
 			return
 		}
 		if err != nil {
-			if b := bad(); b != nil {
-				err = b
-			}
 			st := status.Convert(err)
 			if !begun {
 				begin()

@@ -56,8 +56,10 @@ func (g *gateway) serveSocket(w http.ResponseWriter, r *http.Request) {
 	read := make(chan struct{})
 	go func() {
 		defer close(read)
-		defer cancel() // when the client closes the socket, the call ends
 		routineFrames(ctx, conn, frames)
+		cancel() // when the client closes the socket, the call ends
+		// A plain end of the body would count as an empty request, and the call would run.
+		_ = frames.CloseWithError(io.ErrUnexpectedEOF)
 	}()
 	post := r.Clone(ctx)
 	post.Method, post.Body, post.ContentLength = http.MethodPost, body, -1
@@ -118,12 +120,10 @@ func bearerToken(r *http.Request) string {
 }
 
 // routineFrames writes all received frames to the body.
-func routineFrames(ctx context.Context, conn *websocket.Conn, to *io.PipeWriter) {
+func routineFrames(ctx context.Context, conn *websocket.Conn, to io.Writer) {
 	for {
 		_, frame, err := conn.Read(ctx)
 		if err != nil {
-			// A plain end of the body would count as an empty request, and the call would run.
-			_ = to.CloseWithError(io.ErrUnexpectedEOF)
 			return
 		}
 		// Frames after the end of the call are read and dropped, so that the closing handshake
