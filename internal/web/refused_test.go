@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coder/websocket"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/rpc"
@@ -33,5 +34,44 @@ func TestGateway_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
 				require.Equal(t, 3, strings.Count(string(lines), "\n"))
 			})
 		}
+	}
+}
+
+func TestWebSocket_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
+	url := serve(t, []rpc.Method{{Path: "/etcdserverpb.Lease/LeaseKeepAlive", Stream: keepAlive}})
+	for name, c := range map[string]struct{ refused, code string }{
+		"no JSON":     {`{]`, "3"},
+		"above limit": {`{"x":"` + strings.Repeat("A", 4<<10) + `"}`, "8"},
+		"many pieces": {`{"x":"` + strings.Repeat("A", 2*maxPiece) + `"}`, "8"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			conn, _, err := websocket.Dial(t.Context(), url+"/v3/lease/keepalive", nil)
+			require.NoError(t, err)
+			defer conn.CloseNow()
+			require.NoError(t, conn.Write(t.Context(), websocket.MessageText, []byte(twoRenewals)))
+			_ = conn.Write(t.Context(), websocket.MessageText, []byte(c.refused)) // the member need not read all of it
+			var lines string
+			for range 3 {
+				_, line, err := conn.Read(t.Context())
+				require.NoError(t, err, lines)
+				lines += string(line) + "\n"
+			}
+			require.Contains(t, lines, twoAnswers+`{"error":{"code":`+c.code+",")
+		})
+	}
+}
+
+func TestWebSocket_JoinsThePiecesOfALargeRequest(t *testing.T) {
+	address := serveBehind(t, newGateway(4*maxPiece), []rpc.Method{{Path: "/etcdserverpb.Lease/LeaseKeepAlive", Stream: keepAlive}})
+	conn, _, err := websocket.Dial(t.Context(), "ws://"+address+"/v3/lease/keepalive", nil)
+	require.NoError(t, err)
+	defer conn.CloseNow()
+	const head, tail = `{"x":"`, `","ID":"7"}`
+	for _, size := range []int{maxPiece - 1, maxPiece, maxPiece + 1, 2 * maxPiece, 3*maxPiece + 7} {
+		request := head + strings.Repeat("A", size-len(head+tail)) + tail
+		require.NoError(t, conn.Write(t.Context(), websocket.MessageText, []byte(request)))
+		_, line, err := conn.Read(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, `{"result":{"ID":"7","TTL":"5"}}`, string(line), size)
 	}
 }

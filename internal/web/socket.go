@@ -49,7 +49,7 @@ func (g *gateway) serveSocket(w http.ResponseWriter, r *http.Request) {
 		return // the client has got the error
 	}
 	defer conn.CloseNow()
-	conn.SetReadLimit(int64(g.maxRequest) * bodySlack)
+	conn.SetReadLimit(-1) // the reader of the body limits each request; the library would close before the earlier answers
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	body, frames := io.Pipe()
@@ -119,18 +119,29 @@ func bearerToken(r *http.Request) string {
 	return offered[1]
 }
 
-// routineFrames writes all received frames to the body.
+// routineFrames writes all received messages to the body. Messages after the end of the call are read and dropped,
+// so that the closing handshake is received.
 func routineFrames(ctx context.Context, conn *websocket.Conn, to io.Writer) {
 	for {
-		_, frame, err := conn.Read(ctx)
+		_, message, err := conn.Reader(ctx)
 		if err != nil {
 			return
 		}
-		// Frames after the end of the call are read and dropped, so that the closing handshake
-		// is received.
-		_, _ = to.Write(append(frame, '\n'))
+		for last := false; !last; {
+			piece, err := io.ReadAll(io.LimitReader(message, maxPiece))
+			if err != nil {
+				return
+			}
+			if last = len(piece) < maxPiece; last {
+				piece = append(piece, '\n')
+			}
+			_, _ = to.Write(piece)
+		}
 	}
 }
+
+// maxPiece is the most bytes of a received message that are written to the body at once.
+const maxPiece = 64 << 10
 
 // maxFrame is the most bytes of a reply in one frame. A pong can be sent only between frames, and the library
 // closes a socket if a pong waits for five seconds.
