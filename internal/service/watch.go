@@ -87,7 +87,7 @@ func (w *watches) budget() int {
 }
 
 func (s *Service) startWatches() *watches {
-	w := &watches{c: s.c.Watch.withDefaults(), hub: s.c.Machine.Watch, runner: watch.Run(s.c.Machine.Watch, stepAndRest), stop: make(chan struct{})}
+	w := &watches{c: s.c.Watch.withDefaults(), hub: s.c.Machine.Watch, runner: watch.Run(s.c.Machine.Watch, stepAndRest, time.Now), stop: make(chan struct{})}
 	w.mu.streams = map[*watchStream]struct{}{}
 	w.wg.Go(func() { w.routineKeep(s) })
 	return w

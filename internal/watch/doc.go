@@ -36,6 +36,6 @@
 //     watchers that it covers.
 //   - If its client does not read, a stream holds no events besides those in the buffer of its sink.
 //
-// A Hub has no clock and no goroutine. A member starts the goroutines with Run, and calls Tick
-// from a timer of its own. The simulator calls Step, CatchUp and Tick itself.
+// Without Run, a Hub uses no clock and no goroutine. A member starts the goroutines with Run,
+// and calls Tick from a timer of its own. The simulator calls Step, CatchUp and Tick itself.
 package watch

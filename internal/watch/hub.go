@@ -73,8 +73,8 @@ type Hub struct {
 	batch   batch
 	groups  []*group
 	out     []byte
-	prev    [stepBytes]byte // room for a previous record
-	offered int             // bytes since the last flush
+	prev    previousReader
+	offered int // bytes since the last flush
 	flushes []*Stream
 }
 
@@ -332,24 +332,25 @@ func (h *Hub) collectLocked(changes []mvcc.Change) bool {
 func (h *Hub) completeLocked() bool {
 	b := &h.batch
 	var view *mvcc.View
-	for i := range b.events {
-		e := &b.events[i]
-		if !e.wanted {
-			continue
+	var room [parallelReads]int
+	for i := 0; i < len(b.events) && !b.incomplete; {
+		wanted := room[:0]
+		for ; i < len(b.events) && len(wanted) < parallelReads; i++ {
+			if b.events[i].wanted {
+				wanted = append(wanted, i)
+			}
+		}
+		if len(wanted) == 0 {
+			break
 		}
 		if view == nil {
 			view = h.o.View()
 			h.mu.Unlock()
 			defer h.mu.Lock()
 		}
-		if b.incomplete = b.bytes > completeBytes; b.incomplete {
-			break
-		}
-		prev, err := view.Previous(e.change, h.prev[:0])
-		if err != nil {
+		if h.prev.complete(view, b, wanted) != nil {
 			return false // CatchUp will meet the same error
 		}
-		b.complete(i, e.change, prev)
 	}
 	return true
 }

@@ -3,6 +3,7 @@ package watch
 import (
 	"runtime"
 	"sync"
+	"time"
 )
 
 // Runner has the goroutines of a hub: one for live watchers, and up to mostCatchingUp for lagging
@@ -20,9 +21,11 @@ const mostCatchingUp = 4
 // after stop is closed.
 type Pace func(step func(), stop <-chan struct{})
 
-// Run starts the goroutines. The caller closes the Runner after the last call of Take.
-func Run(h *Hub, pace Pace) *Runner {
+// Run starts the goroutines. They call now concurrently, to find out whether the disk is slow. The caller closes the Runner
+// after the last call of Take.
+func Run(h *Hub, pace Pace, now func() time.Time) *Runner {
 	r := &Runner{h: h, stop: make(chan struct{})}
+	h.prev.now = now
 	r.wg.Go(func() { r.routineStep(pace) })
 	for range min(mostCatchingUp, max(1, runtime.GOMAXPROCS(0)-1)) {
 		r.wg.Go(r.routineCatchUp)

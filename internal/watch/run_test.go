@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -97,7 +98,7 @@ func TestHub_WithGoroutines(t *testing.T) {
 	var view atomic.Pointer[mvcc.View]
 	view.Store(r.view)
 	r.hub = New(Options{View: view.Load, InboxBytes: 10 << 10})
-	runner := Run(r.hub, func(step func(), _ <-chan struct{}) { step() })
+	runner := Run(r.hub, func(step func(), _ <-chan struct{}) { step() }, time.Now)
 	const last = 3000
 	var clients sync.WaitGroup
 	failed := make(chan error, 100)
