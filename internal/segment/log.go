@@ -321,8 +321,8 @@ func (l *Log) Link(dir string, keep func() error) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Close seals the newest segment if sealed is set, and closes the files. It does not flush. No other method may be
-// called after it. Existing Readers remain usable.
+// Close closes the files. If sealed is set, it seals the newest segment and deletes the replaced ones; otherwise they stay,
+// as after a crash. It does not flush. No other method may be called after it. Existing Readers remain usable.
 func (l *Log) Close(sealed bool) error {
 	w := &l.writing
 	w.Lock()
@@ -343,7 +343,10 @@ func (l *Log) Close(sealed bool) error {
 	last := l.mu.now
 	l.mu.now, l.mu.tail = newSet(nil), nil
 	l.mu.Unlock()
-	return errors.Join(err, last.drop(), l.clean(nil))
+	if err = errors.Join(err, last.drop()); !sealed {
+		return err
+	}
+	return errors.Join(err, l.clean(nil))
 }
 
 var errClosed = errors.New("segment: the log is closed")

@@ -50,3 +50,11 @@ func TestClose_EndsADeletionInSteps(t *testing.T) {
 	require.NoFileExists(t, segments[0])
 	require.NoFileExists(t, segments[1])
 }
+
+// The member keeps running, and deletes the directory of a retired store in steps.
+func TestRetire_LeavesReplacedSegments(t *testing.T) {
+	s, segments, rests := deletingStore(t)
+	require.NoError(t, s.Retire())
+	require.Equal(t, 1, *rests)
+	require.FileExists(t, segments[1])
+}
