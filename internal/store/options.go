@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -89,8 +90,8 @@ const (
 	l0Stop = 24
 
 	// mostCompactions limits the compactions of the engine that run at once. The engine adds one for each 10 overlapping
-	// tables in level 0, or for each GiB of its backlog. Each flush adds such a table, and a compaction of entries may take
-	// seconds. With only one compaction at a time, writes would stall until its end.
+	// tables in level 0. Each flush adds such a table, and a compaction of entries may take seconds. With only one
+	// compaction at a time, writes would stall until its end.
 	mostCompactions = 3
 
 	// engineFormat pins the format of the engine's files, so that an upgrade of the library does not change them by itself.
@@ -143,8 +144,14 @@ func (s *Store) engineOptions() *pebble.Options {
 		},
 	}
 	o.MaxOpenFiles = s.opts.MaxOpenFiles
-	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, mostCompactions }
-	// Deleted entries delay no write, so they add no compaction.
+	o.CompactionConcurrencyRange = func() (lower, upper int) {
+		if s.littleSpace() { // the remaining space is planned for the output of one compaction
+			return 1, 1
+		}
+		return 1, mostCompactions
+	}
+	// A backlog in lower levels and deleted entries delay no write, so they add no compaction.
+	o.Experimental.CompactionDebtConcurrency = math.MaxInt64
 	o.Experimental.CompactionGarbageFractionForMaxConcurrency = func() float64 { return 0 }
 	// Compactions move the tables of a flush to lower levels as they are. Large tables keep their number small: about a thousand for 8 GB of
 	// tables.

@@ -151,3 +151,11 @@ func TestFlush_DoesNotWaitForALongCompaction(t *testing.T) {
 	}
 	require.True(t, fs.begun.Load())
 }
+
+func TestCompactions_RunOneAtATimeWithLittleSpace(t *testing.T) {
+	for little, want := range map[bool]int{false: mostCompactions, true: 1} {
+		s := &Store{opts: Options{FS: disk.New(), LittleSpace: func() bool { return little }}.withDefaults()}
+		_, upper := s.engineOptions().CompactionConcurrencyRange()
+		require.Equal(t, want, upper)
+	}
+}
