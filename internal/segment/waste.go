@@ -18,7 +18,7 @@ type waste struct {
 	inUse  atomic.Int64 // replaced segments that a reader still needs
 
 	deleting sync.Mutex   // held by clean; taken after Log.rewriting
-	hurried  atomic.Int64 // calls of clean without rests that are running or waiting
+	hurried  atomic.Int64 // calls of clean without rests that wait for deleting
 }
 
 func (w *waste) add(path string) {
@@ -52,9 +52,11 @@ func (l *Log) clean(rest func()) error {
 	w := &l.waste
 	if rest == nil {
 		w.hurried.Add(1)
-		defer w.hurried.Add(-1)
+		w.deleting.Lock()
+		w.hurried.Add(-1)
+	} else {
+		w.deleting.Lock()
 	}
-	w.deleting.Lock()
 	defer w.deleting.Unlock()
 	paths := w.take()
 	for i, path := range paths {
