@@ -158,6 +158,7 @@ const (
 
 // mostUnited limits the permissions in the unions of many roles in one view, to about 30 MB. Each set of roles has its own
 // union, so thousands of users would otherwise multiply the memory of their roles. Further sets are checked role by role.
+// Such a set builds its union only for a range that extends beyond the spans that May visits; that union is not counted.
 const mostUnited = 1 << 18
 
 // prefersUnion reports whether even a single key is looked up in the union of the roles.
