@@ -33,16 +33,6 @@ func (m *Machine) compact(r *etcdserverpb.CompactionRequest, mine bool, res *Res
 	return nil
 }
 
-// SweepExcess sweeps if writes have outrun the calls of Sweep. Without it, garbage would grow without bound if batches are
-// large, or if the store is too busy for these calls. Its work is proportional to the last batch. It is called after each
-// Apply, when watchers and callers have the Effects.
-func (m *Machine) SweepExcess() (err error) {
-	for more := true; more && m.keys.SweepLags(sweepVersions); {
-		more, err = m.Sweep()
-	}
-	return err
-}
-
 // SweepDue reports whether Sweep has work. It must not run concurrently with Apply or Sweep.
 func (m *Machine) SweepDue() bool {
 	return (len(m.sweeps) > 0 || m.keys.SweepDue()) && !m.keys.AwaitsHash()

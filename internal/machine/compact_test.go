@@ -90,33 +90,23 @@ func TestMachine_KeepsNoOldView(t *testing.T) {
 	runtime.KeepAlive(m)
 }
 
-// A saturated member calls Sweep at most once for each batch, and not at all while its store is busy.
-func TestSweepExcess_KeepsUpWithApply(t *testing.T) {
-	const compactions = 4
-	for name, tc := range map[string]struct{ puts, batches, sweepEvery int }{
-		"large batches": {puts: 20_000, batches: 1, sweepEvery: 1},
-		"busy store":    {puts: 1000, batches: 8, sweepEvery: 30},
-	} {
-		t.Run(name, func(t *testing.T) {
-			m, apply := emptyMachine(t)
-			m.keys.SkipHashes()
-			var txn etcdserverpb.TxnRequest
-			for i := range tc.puts {
-				put := &etcdserverpb.PutRequest{Key: fmt.Appendf(nil, "%05d", i)}
-				txn.Success = append(txn.Success, &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: put}})
-			}
-			for i := 1; i <= compactions*tc.batches; i++ {
-				revision := apply(&etcdserverpb.InternalRaftRequest{Txn: &txn}).Revision
-				require.NoError(t, m.SweepExcess())
-				if i%tc.batches == 0 {
-					apply(&etcdserverpb.InternalRaftRequest{Compaction: &etcdserverpb.CompactionRequest{Revision: revision}})
-				}
-				if i%tc.sweepEvery == 0 {
-					_, err := m.Sweep()
-					require.NoError(t, err)
-				}
-			}
-			require.GreaterOrEqual(t, int(m.keys.Swept().Compactions), compactions-2)
-		})
+// While a later compaction waits, the slices after a large batch stay large until they have made up for it.
+func TestSweep_KeepsUpWithLargeBatches(t *testing.T) {
+	const compactions, puts, slices = 4, 20_000, 5
+	m, apply := emptyMachine(t)
+	m.keys.SkipHashes()
+	var txn etcdserverpb.TxnRequest
+	for i := range puts {
+		put := &etcdserverpb.PutRequest{Key: fmt.Appendf(nil, "%05d", i)}
+		txn.Success = append(txn.Success, &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: put}})
 	}
+	for range compactions {
+		revision := apply(&etcdserverpb.InternalRaftRequest{Txn: &txn}).Revision
+		for range slices {
+			_, err := m.Sweep()
+			require.NoError(t, err)
+		}
+		apply(&etcdserverpb.InternalRaftRequest{Compaction: &etcdserverpb.CompactionRequest{Revision: revision}})
+	}
+	require.GreaterOrEqual(t, int(m.keys.Swept().Compactions), compactions-2)
 }

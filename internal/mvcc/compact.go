@@ -212,11 +212,6 @@ func (g *garbage) nextSlice(n int) (versions, leaves int) {
 	return n + 2*written, sweepLeaves + 2*written
 }
 
-// SweepLags reports whether a later compaction is waiting, and one Sweep of n versions cannot make up for the recent writes.
-func (u *Update) SweepLags(n int) bool {
-	return len(u.garbage.compactions) > 1 && u.garbage.written > mostGrowth*n
-}
-
 // sweepTo deletes a slice of the versions that are due at revision, and reports whether more can be
 // deleted now.
 func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {

@@ -33,15 +33,19 @@ func (r *Core) unbounded(entries []*raftpb.Entry) bool {
 func (r *Core) ApplyEntries(a *raft.Apply) {
 	o := r.apply(a)
 	if o.err == nil {
-		o.err = r.tendState()
+		o.err = r.tendState(a)
 		r.applyFailed = o.err
 	}
 	r.inbox.putApplied(finished{a, o})
 }
 
-// tendState flushes and sweeps the state between two tasks of the apply stage. The loop does that only while the stage
+// sliceBytes is how many bytes of a task earn a further slice of the sweep. They have about as many small puts as
+// the largest slice can make up for. With one slice for each task, large tasks would outrun the sweep without bound.
+const sliceBytes = 256 << 10
+
+// tendState flushes and sweeps the state after a task of the apply stage. The loop does that only while the stage
 // is idle, and under load the stage may never be idle.
-func (r *Core) tendState() error {
+func (r *Core) tendState(a *raft.Apply) error {
 	if r.c.State.Busy() {
 		return nil
 	}
@@ -50,8 +54,16 @@ func (r *Core) tendState() error {
 			return err
 		}
 	}
-	_, err := r.c.State.Sweep()
-	return err
+	bytes := 0
+	for _, e := range a.Entries {
+		bytes += len(e.GetData())
+	}
+	for {
+		more, err := r.c.State.Sweep()
+		if bytes -= sliceBytes; err != nil || !more || bytes <= 0 || r.c.State.Busy() {
+			return err
+		}
+	}
 }
 
 // apply applies a task. If this member becomes an established leader within the task, the task is applied in

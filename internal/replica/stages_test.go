@@ -138,6 +138,15 @@ func TestApplyStage_SweepsAndFlushesWhileItIsNeverIdle(t *testing.T) {
 	require.Equal(t, 1, f.flushes)
 }
 
+func TestApplyStage_SweepsInProportionToItsTask(t *testing.T) {
+	for _, tc := range []struct{ bytes, garbage, want int }{{1, 100, 1}, {10 * sliceBytes, 100, 10}, {10 * sliceBytes, 3, 3}} {
+		f := newStepped(t)
+		f.sweeps, f.garbage = 0, tc.garbage
+		require.NoError(t, f.core.tendState(&raft.Apply{Entries: []*raftpb.Entry{{Data: make([]byte, tc.bytes)}}}))
+		require.Equal(t, tc.want, f.sweeps, "%+v", tc)
+	}
+}
+
 func TestSweep_RestsAfterEachMillisecond(t *testing.T) {
 	f := newStepped(t)
 	f.core.c.Now = func() time.Duration { return time.Duration(f.sweeps) * sweepSpan / 2 }

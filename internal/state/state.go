@@ -116,9 +116,6 @@ func (s *State) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done
 		}
 		s.announce(entries[:e.Entries], e, done)
 		entries, changes, conf = entries[e.Entries:], append(changes, e.ConfChanges...), e.Conf
-		if err := s.Machine.SweepExcess(); err != nil {
-			return nil, nil, err
-		}
 	}
 	return changes, conf, nil
 }

@@ -56,18 +56,13 @@ func recorded(t *testing.T) (*raftpb.Message, []byte) {
 // joining returns the state of a member that joins a cluster.
 func joining(t *testing.T, cluster, self uint64) *State {
 	t.Helper()
-	return joiningWith(t, cluster, self, machine.Options{MaxLearners: 1, MinTTL: 2})
-}
-
-func joiningWith(t *testing.T, cluster, self uint64, o machine.Options) *State {
-	t.Helper()
 	s, err := Open(Options{
 		Data: datadir.Options{
 			FS: disk.New(), Path: "data", WAL: wal.Options{Salt: 1, SegmentBytes: 1 << 20}, Store: store.Options{DisableAutomaticCompactions: true},
 			Begin:      func() (datadir.Beginning, error) { return datadir.Beginning{Self: self, ClusterID: cluster}, nil },
 			Background: func(do func()) { do() },
 		},
-		CacheBytes: 1 << 10, Machine: o,
+		CacheBytes: 1 << 10, Machine: machine.Options{MaxLearners: 1, MinTTL: 2},
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, stop(s)) })
