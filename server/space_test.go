@@ -56,7 +56,8 @@ func TestDiskSpace_LowRefusesPuts(t *testing.T) {
 	err = put(t, conn, "a", 1)
 	require.Equal(t, codes.ResourceExhausted, status.Code(err))
 	require.Equal(t, noSpace, status.Convert(err).Message())
-	require.Len(t, errorsOf(), 1)
+	// The member refuses puts before it deletes the reserve, and has its message after that.
+	require.Eventually(t, func() bool { return len(errorsOf()) == 1 }, time.Minute, 10*time.Millisecond)
 	require.Equal(t, 1.0, refuses())
 	require.Regexp(t, `^disk space low: 1048576 bytes are free for `+regexp.QuoteMeta(m.config.DataDir)+`(/member/wal)?; puts are refused below \d{9} and accepted again at \d{9}$`, errorsOf()[0])
 	require.Empty(t, alarms(t, conn, &etcdserverpb.AlarmRequest{}), "the other members have space")

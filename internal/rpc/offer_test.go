@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"io"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -118,7 +119,10 @@ func TestIdleConnection_ReleasesItsBuffers(t *testing.T) {
 			for got := 0; got < len(large); {
 				got += len(p.until("data", func(e event) bool { return e.typ == http2.FrameData }).data)
 			}
-			c.mu.Lock()
+			for c.mu.Lock(); o.backlog() > 0; c.mu.Lock() { // the reply may arrive before its write has returned
+				c.mu.Unlock()
+				runtime.Gosched()
+			}
 			if o.busy {
 				return
 			}
