@@ -11,7 +11,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
@@ -35,15 +34,8 @@ type options struct {
 	kills  int
 }
 
-// clientGarbage is the growth of this process's heap between two garbage collections, in percent. With Go's default
-// of 100, a thousand streams caused garbage collection for a quarter of the time. The collector ran on the two
-// cores that the servers also use, and dominated the p99.
-const clientGarbage = 1600
-
 func main() {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(clientGarbage)
-	}
+	collectSeldom()
 	o, err := parse(os.Args[1:])
 	if err != nil {
 		if errors.Is(err, flag.ErrHelp) {
