@@ -41,14 +41,14 @@ func TestTree_FindsAllSpans(t *testing.T) {
 				}
 			}
 			k := key()
-			var want, got []*group
+			want, got := map[*group]int{}, map[*group]int{} // by address, because all groups are empty
 			for s, g := range model {
 				if s.lo <= k && (s.open || k < s.hi) {
-					want = append(want, g)
+					want[g] = 1
 				}
 			}
-			tr.root.around(k, func(g *group) { got = append(got, g) })
-			require.ElementsMatch(t, want, got)
+			tr.root.around(k, func(g *group) { got[g]++ })
+			require.Equal(t, want, got)
 		}
 		checkNode(t, tr.root)
 	}
