@@ -190,13 +190,19 @@ func TestWatchers_GetAllEvents(t *testing.T) {
 	for _, sc := range scenarios {
 		t.Run(sc.name, func(t *testing.T) {
 			for seed := range seeds {
-				runModel(t, sc, seed)
+				runModel(withoutHelpers{t}, sc, seed)
 			}
 		})
 	}
 }
 
-func runModel(t *testing.T, sc scenario, seed uint64) {
+// withoutHelpers is a test whose Helper does nothing. Each assertion calls Helper, which would take 40% of the time of the
+// model. A failed assertion still prints its callers.
+type withoutHelpers struct{ *testing.T }
+
+func (withoutHelpers) Helper() {}
+
+func runModel(t testing.TB, sc scenario, seed uint64) {
 	dice := rand.New(rand.NewPCG(seed, 1))
 	r := newRig(t)
 	if r.hub.chunk = 200; sc.inbox > 0 {
