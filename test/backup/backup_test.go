@@ -45,7 +45,7 @@ func TestMain(m *testing.M) {
 }
 
 var buildPrograms = sync.OnceValue(func() error {
-	out, err := exec.Command("go", "build", "-o", programs, "etcd.alt/cmd/etcd", "etcd.alt/cmd/etcdctl", "etcd.alt/cmd/etcdutl").CombinedOutput()
+	out, err := exec.Command("go", "build", "-ldflags=-w", "-o", programs, "etcd.alt/cmd/etcd", "etcd.alt/cmd/etcdctl", "etcd.alt/cmd/etcdutl").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}

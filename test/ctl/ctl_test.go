@@ -28,7 +28,7 @@ import (
 func build(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	cmd := exec.Command("go", "build", "-o", dir, "etcd.alt/cmd/etcdctl", "etcd.alt/cmd/etcdutl", "etcd.alt/cmd/etcd")
+	cmd := exec.Command("go", "build", "-ldflags=-w", "-o", dir, "etcd.alt/cmd/etcdctl", "etcd.alt/cmd/etcdutl", "etcd.alt/cmd/etcd")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build the tools: %v\n%s", err, out)

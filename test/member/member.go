@@ -54,10 +54,10 @@ func Build(t testing.TB) string {
 }
 
 // BuildIn builds etcd in a directory and returns its path. It takes seconds, even if nothing
-// has changed.
+// has changed. The program has no symbols for debuggers, because they double the time of the linker.
 func BuildIn(dir string) (binary string, err error) {
 	binary = filepath.Join(dir, "etcd")
-	out, err := exec.Command("go", "build", "-o", binary, "etcd.alt/cmd/etcd").CombinedOutput()
+	out, err := exec.Command("go", "build", "-ldflags=-w", "-o", binary, "etcd.alt/cmd/etcd").CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("build etcd: %w: %s", err, out)
 	}

@@ -46,7 +46,7 @@ func released(t *testing.T) string {
 	require.NoError(t, err)
 	built := filepath.Join(dir, fmt.Sprintf(".building-%d", os.Getpid()))
 	defer os.Remove(built)
-	_, err = run(source, "go", "build", "-trimpath", "-o", built, "./cmd/etcd")
+	_, err = run(source, "go", "build", "-trimpath", "-ldflags=-w", "-o", built, "./cmd/etcd")
 	require.NoError(t, err)
 	require.NoError(t, os.Rename(built, binary))
 	return binary

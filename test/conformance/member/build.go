@@ -16,7 +16,7 @@ func Build(dir string) (string, error) {
 		return "", err
 	}
 	binary := filepath.Join(dir, "etcd")
-	cmd := exec.Command("go", "build", "-C", root, "-o", binary, "./cmd/etcd")
+	cmd := exec.Command("go", "build", "-C", root, "-ldflags=-w", "-o", binary, "./cmd/etcd")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // as in releases
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("member: build etcd: %w\n%s", err, out)
