@@ -267,6 +267,10 @@ func (g *group) answerLocked(cs *clientStream) {
 			}
 		}
 	}
+	if len(cs.order) == 0 && cs.answered != nil {
+		close(cs.answered)
+		cs.answered = nil
+	}
 }
 
 // endLocked ends a watcher, and sends last to the client as the watcher's final response.

@@ -224,7 +224,7 @@ const authenticatePath = "/etcdserverpb.Auth/Authenticate"
 var bidi = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 
 // relayStream passes the messages of a stream on, both ways. It reads from each side only as fast as the other side
-// accepts messages.
+// accepts messages. A refused request ends the stream after the answers to the earlier ones.
 func (p *Proxy) relayStream(ctx context.Context, s *rpc.Stream) error {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, originOf(s.Conn(), s.EachMetadata).metadata))
 	await(ctx, p.conn)
@@ -234,28 +234,32 @@ func (p *Proxy) relayStream(ctx context.Context, s *rpc.Stream) error {
 		return err
 	}
 	var sending sync.WaitGroup
+	var begun bool
 	var refused error
 	sending.Go(func() {
-		if refused = p.passRequests(s, up); refused != nil {
+		if begun, refused = p.passRequests(s, up); refused != nil && !begun {
 			cancel()
+		} else {
+			_ = up.CloseSend() // passAnswers receives the stream's error
 		}
 	})
 	err = p.passAnswers(s, up)
 	cancel()
 	s.StopRecv()
 	sending.Wait()
-	if refused != nil {
+	if refused != nil && (err == nil || !begun) {
 		return refused
 	}
 	return err
 }
 
-// passRequests passes messages to the member until the client half-closes the stream.
-func (p *Proxy) passRequests(s *rpc.Stream, up grpc.ClientStream) error {
-	for {
+// passRequests passes messages to the member until the client half-closes the stream. begun reports whether it has
+// passed any.
+func (p *Proxy) passRequests(s *rpc.Stream, up grpc.ClientStream) (begun bool, _ error) {
+	for ; ; begun = true {
 		request, err := s.Recv()
 		if errors.Is(err, io.EOF) {
-			return up.CloseSend()
+			return begun, nil
 		}
 		if err == nil && p.config.Ordered && s.Path() == rangeStreamPath {
 			request, err = linearizableRange(request) // only the last part has the revision, too late for a retry
@@ -264,10 +268,10 @@ func (p *Proxy) passRequests(s *rpc.Stream, up grpc.ClientStream) error {
 			request, err = p.inward(s.Path(), request)
 		}
 		if err != nil {
-			return err
+			return begun, err
 		}
 		if err := up.SendMsg(raw(request)); err != nil {
-			return nil // passAnswers receives the stream's error
+			return begun, nil // passAnswers receives the stream's error
 		}
 	}
 }

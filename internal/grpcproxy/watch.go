@@ -123,6 +123,8 @@ type clientStream struct {
 	// halfClosed means that the client sends no more requests. revoked means that the member has ended a watcher for
 	// a lost permission.
 	halfClosed, revoked bool
+	// answered is closed and reset when order is empty. It is nil unless awaitAnswers has set it.
+	answered chan struct{}
 }
 
 // watcher is one of a client's watches.
@@ -170,7 +172,7 @@ func (ws *watches) serve(ctx context.Context, s *rpc.Stream) error {
 }
 
 // run handles requests until io.EOF, and then blocks until the stream ends: a client may half-close
-// the stream and keep receiving.
+// the stream and keep receiving. A refused request ends the stream after the answers to earlier create requests.
 func (cs *clientStream) run() error {
 	for {
 		if !cs.room(budget + controlBytes) {
@@ -186,13 +188,29 @@ func (cs *clientStream) run() error {
 			return cs.reason()
 		}
 		if err != nil {
+			cs.awaitAnswers()
 			return err
 		}
 		var r etcdserverpb.WatchRequest
 		if err := r.UnmarshalVT(request); err != nil {
+			cs.awaitAnswers()
 			return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
 		}
 		cs.handle(&r)
+	}
+}
+
+// awaitAnswers blocks until all create requests are answered, or the stream has ended.
+func (cs *clientStream) awaitAnswers() {
+	answered := make(chan struct{})
+	cs.g.mu.Lock()
+	cs.answered = answered
+	cs.g.answerLocked(cs)
+	cs.g.unlock()
+	select {
+	case <-answered:
+	case <-cs.ended:
+	case <-cs.ctx.Done():
 	}
 }
 

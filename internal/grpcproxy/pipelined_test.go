@@ -1,0 +1,34 @@
+package grpcproxy
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/test/bubble"
+)
+
+func TestWatch_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
+	for want, refused := range map[codes.Code]any{
+		codes.Internal:          wrapperspb.Int64(1),
+		codes.ResourceExhausted: wrapperspb.Bytes(make([]byte, defaultMaxSend)),
+	} {
+		t.Run(want.String(), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				s := newScripted(t)
+				s.client.ask(watchOf("k"))
+				w := s.pending()
+				require.NoError(t, s.client.SendMsg(refused))
+				synctest.Wait()
+				w.send(scriptHead, &pb.WatchResponse{WatchId: w.WatchId, Created: true})
+				require.True(t, s.client.next().Created)
+				require.Equal(t, want, status.Code(s.client.RecvMsg(&pb.WatchResponse{})))
+			})
+		})
+	}
+}
