@@ -32,3 +32,21 @@ func TestWatch_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
 		})
 	}
 }
+
+// The client sends all requests before the member has answered the first one.
+func TestWatch_ReusesTheIDOfACanceledWatcher(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const id = 7
+		s := newScripted(t)
+		s.client.ask(&pb.WatchCreateRequest{Key: []byte("old"), WatchId: id})
+		cancel := &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}
+		require.NoError(t, s.client.SendMsg(&pb.WatchRequest{RequestUnion: cancel}))
+		s.client.ask(&pb.WatchCreateRequest{Key: []byte("new"), WatchId: id})
+		s.accept()
+		require.True(t, s.client.next().Created)
+		require.True(t, s.client.next().Canceled)
+		require.Equal(t, "new", string(s.accept().Key))
+		second := s.client.next()
+		require.True(t, second.Created && !second.Canceled && second.WatchId == id, "%v", second)
+	})
+}

@@ -200,6 +200,14 @@ func (cs *clientStream) run() error {
 	}
 }
 
+// isUnanswered reports whether a watcher with this ID waits for its created response.
+func (cs *clientStream) isUnanswered(id int64) bool {
+	cs.g.mu.Lock()
+	defer cs.g.mu.Unlock()
+	w := cs.watchers[id]
+	return w != nil && !w.announced
+}
+
 // awaitAnswers blocks until all create requests are answered, or the stream has ended.
 func (cs *clientStream) awaitAnswers() {
 	answered := make(chan struct{})
@@ -251,6 +259,9 @@ func (cs *clientStream) reason() error {
 func (cs *clientStream) handle(r *etcdserverpb.WatchRequest) {
 	switch r := r.GetRequestUnion().(type) {
 	case *etcdserverpb.WatchRequest_CreateRequest:
+		if id := r.CreateRequest.GetWatchId(); id != 0 && cs.isUnanswered(id) {
+			cs.awaitAnswers() // the ID becomes free if its watcher was canceled or is refused
+		}
 		if r.CreateRequest != nil {
 			cs.g.create(cs, r.CreateRequest)
 		}
