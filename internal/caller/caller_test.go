@@ -39,7 +39,10 @@ func (c *testCall) Answered(_ *rpc.Batch, message []byte, err *status.Status) {
 	c.done <- answer{string(message), err}
 }
 func (c *testCall) ReserveReply(size int) bool {
-	c.asked <- size
+	select {
+	case c.asked <- size:
+	default:
+	}
 	return !c.full
 }
 
@@ -268,6 +271,33 @@ func TestSet_ALargeAnswerNeedsRoom(t *testing.T) {
 		require.Len(t, taken.wait(t).message, 3_000_000, "the other one does not hold it up")
 		require.Empty(t, full.done)
 	}
+}
+
+// leavingCall has room for a large answer only at first.
+type leavingCall struct{ *testCall }
+
+func (c leavingCall) ReserveReply(size int) bool {
+	defer func() { c.full = true }()
+	return c.testCall.ReserveReply(size)
+}
+
+func TestSet_CancelsALargeAnswerThatIsNoLongerWanted(t *testing.T) {
+	address, _ := ours(t)
+	s := open(t, address)
+	leaving := leavingCall{newCall()}
+	require.True(t, send(s, block("Large", nil), nil, leaving))
+	for range 2 {
+		select {
+		case <-leaving.asked:
+		case <-leaving.done:
+			t.Fatal("the whole answer was received")
+		}
+	}
+	next := newCall()
+	require.True(t, send(s, block("Large", nil), nil, next))
+	require.Len(t, next.wait(t).message, 3_000_000)
+	s.Close()
+	require.Empty(t, leaving.done)
 }
 
 func TestSet_TakesTurnsAndLeavesOutDeadServers(t *testing.T) {

@@ -24,6 +24,7 @@ const (
 	defaultWindow = 65535
 	mostWindow    = 1<<31 - 1
 	creditAt      = 1 << 20 // received bytes after which a connection WINDOW_UPDATE is sent
+	confirmAt     = 1 << 20 // received bytes of an answer between two calls of ReserveReply
 	lastID        = 1 << 30 // a connection with a higher stream ID is replaced
 	maxHeld       = 4 << 20 // bytes that may wait for the socket
 	readBuffer    = 32 << 10

@@ -198,24 +198,28 @@ func (c *conn) onData(f *http2.DataFrame) error {
 		n := copy(one.prefix[one.have:], data)
 		one.have += n
 		data = data[n:]
-		if one.have == 5 {
-			c.begin(f.StreamID, one)
+		if one.have == 5 && !c.begin(f.StreamID, one) {
+			return nil
 		}
 	}
 	if len(one.message)+len(data) > one.size {
 		return fmt.Errorf("stream %d has more than one answer", f.StreamID)
 	}
+	had := len(one.message)
 	one.message = append(one.message, data...)
-	if f.StreamEnded() {
+	switch {
+	case f.StreamEnded():
 		c.finish(f.StreamID, c.remove(f.StreamID), status.New(codes.Internal, "the answer has no status"))
+	case len(one.message)/confirmAt > had/confirmAt && !one.answer.ReserveReply(one.size):
+		c.cancel(f.StreamID)
 	}
 	return nil
 }
 
 // begin prepares to receive a message once its length prefix is read. If the message exceeds the stream's window and
-// the Answerer has no room, the call is canceled. The buffer grows as data arrives, because the announced size is not
-// trusted.
-func (c *conn) begin(id uint32, one *call) {
+// the Answerer has no room, begin cancels the call and returns false. The buffer grows as data arrives, because the
+// announced size is not trusted.
+func (c *conn) begin(id uint32, one *call) bool {
 	one.size = int(binary.BigEndian.Uint32(one.prefix[1:]))
 	one.message = make([]byte, 0, min(one.size, defaultWindow))
 	more := one.size + 5 - defaultWindow
@@ -224,10 +228,17 @@ func (c *conn) begin(id uint32, one *call) {
 	case one.answer.ReserveReply(one.size):
 		c.control(appendWindow(nil, id, min(more, mostWindow-defaultWindow)))
 	default:
-		c.remove(id)
-		c.control(binary.BigEndian.AppendUint32(appendFrame(nil, 4, http2.FrameRSTStream, 0, id), uint32(http2.ErrCodeCancel)))
-		c.closeIfDrained()
+		c.cancel(id)
+		return false
 	}
+	return true
+}
+
+// cancel ends a call without an answer.
+func (c *conn) cancel(id uint32) {
+	c.remove(id)
+	c.control(binary.BigEndian.AppendUint32(appendFrame(nil, 4, http2.FrameRSTStream, 0, id), uint32(http2.ErrCodeCancel)))
+	c.closeIfDrained()
 }
 
 // onBlock handles a header block, or a piece of one.

@@ -35,7 +35,8 @@ type Answerer interface {
 	// through b are batched with the replies to the other answers that arrived in the same read.
 	Answered(b *rpc.Batch, message []byte, err *status.Status)
 	// ReserveReply reports whether a large answer may be received now. If not, the call is cancelled, and Answered is not
-	// called. Leaving the answer queued at the server would delay the other calls of the connection.
+	// called. Leaving the answer queued at the server would delay the other calls of the connection. After a result
+	// of true, it is called again with the same size for each MiB that arrives, so that it can still cancel the call.
 	ReserveReply(size int) bool
 }
 

@@ -131,9 +131,10 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 }
 
 // ReserveReply implements caller.Answerer. If the client has too many unread answers, a range is canceled, and retried
-// when there is room. Other calls cannot be retried, and their answers are seldom large.
+// when there is room. A range that has ended is only canceled: no limit would count its answer. Other calls cannot be
+// retried, and their answers are seldom large.
 func (one *passing) ReserveReply(size int) bool {
-	if one.call.Path() != rangePath || one.call.ReserveReply(size, func() { go one.again() }) {
+	if one.call.Path() != rangePath || !one.call.Finished() && one.call.ReserveReply(size, func() { go one.again() }) {
 		return true
 	}
 	one.p.held.Add(-one.held)

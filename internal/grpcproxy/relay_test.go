@@ -1,14 +1,19 @@
 package grpcproxy
 
 import (
+	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"etcd.alt/api/etcdserverpb"
 )
 
 func TestMaxRecvBytes_LimitsRanges(t *testing.T) {
@@ -47,4 +52,36 @@ func TestRelayStream_FailsAtOnceIfTheFirstRequestIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, s.SendMsg(wrapperspb.Int64(1))) // the key has the wrong type
 	require.Equal(t, codes.Internal, status.Code(s.RecvMsg(&wrapperspb.StringValue{})))
+}
+
+func TestRelay_CancelsTheLargeAnswerOfAnAbandonedRange(t *testing.T) {
+	ctx, abandon := context.WithCancel(t.Context())
+	defer abandon()
+	abandoned, canceled := make(chan struct{}), make(chan struct{})
+	r := to(t, fakeMember(t, func(s grpc.ServerStream) error {
+		// Only the connections of ask send a user agent.
+		if path, _ := grpc.MethodFromServerStream(s); path != rangePath || len(metadata.ValueFromIncomingContext(s.Context(), "user-agent")) > 0 {
+			return s.SendMsg(&etcdserverpb.RangeResponse{})
+		}
+		defer close(canceled)
+		abandon()
+		select {
+		case <-abandoned:
+		case <-s.Context().Done():
+		}
+		_ = s.SendMsg(wrapperspb.Bytes(make([]byte, 1<<20)))
+		return hangs(s)
+	}))
+	for ctx.Err() == nil {
+		_ = r.conn.Invoke(ctx, rangePath, &etcdserverpb.RangeRequest{Key: []byte("k")}, &etcdserverpb.RangeResponse{})
+	}
+	// The proxy reads this call after the cancellation.
+	require.NoError(t, r.conn.Invoke(r.ctx, putPath, &etcdserverpb.PutRequest{}, &etcdserverpb.PutResponse{}))
+	close(abandoned)
+	select {
+	case <-canceled:
+	case <-time.After(20 * time.Second):
+		t.Fatal("the proxy has accepted the answer")
+	}
+	require.Zero(t, r.p.held.Load())
 }
