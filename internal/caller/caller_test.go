@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -401,6 +403,27 @@ func TestConn_AnswersOnceWhateverTheServerSends(t *testing.T) {
 		}
 		one := callAnsweredBy(t, sent)
 		require.Len(t, one.done, 1, "%q", sent)
+	}
+}
+
+// Copies of a growing answer delay all other calls of the connection.
+func TestConn_AllocatesLittleMoreThanAnAnswerNeeds(t *testing.T) {
+	const size = 8 << 20
+	for announced, most := range map[uint32]uint64{
+		size:    size + size/4 + size, // testCall makes a copy
+		1 << 30: 10 * size,
+	} {
+		sent := appendFrame(nil, 0, http2.FrameSettings, 0, 0)
+		for data := range slices.Chunk(append(binary.BigEndian.AppendUint32([]byte{0}, announced), make([]byte, size)...), maxFrame) {
+			sent = append(appendFrame(sent, len(data), http2.FrameData, 0, 1), data...)
+		}
+		sent = append(appendFrame(sent, len(plainTrailers), http2.FrameHeaders, http2.FlagHeadersEndHeaders|http2.FlagHeadersEndStream, 1), plainTrailers...)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		got := callAnsweredBy(t, sent).wait(t)
+		runtime.ReadMemStats(&after)
+		require.Equal(t, announced == size, len(got.message) == size)
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, most, "%d bytes were announced", announced)
 	}
 }
 

@@ -206,7 +206,7 @@ func (c *conn) onData(f *http2.DataFrame) error {
 		return fmt.Errorf("stream %d has more than one answer", f.StreamID)
 	}
 	had := len(one.message)
-	one.message = append(one.message, data...)
+	one.add(data)
 	switch {
 	case f.StreamEnded():
 		c.finish(f.StreamID, c.remove(f.StreamID), status.New(codes.Internal, "the answer has no status"))
@@ -214,6 +214,20 @@ func (c *conn) onData(f *http2.DataFrame) error {
 		c.cancel(f.StreamID)
 	}
 	return nil
+}
+
+// add appends a piece of the message. The buffer grows in a few steps, and the last one has the exact size. With the small
+// steps of append, a large message would be copied four times while the other calls of the connection wait.
+func (one *call) add(data []byte) {
+	const growth = 8
+	if need := len(one.message) + len(data); need > cap(one.message) {
+		room := one.size
+		for room/growth >= need {
+			room /= growth
+		}
+		one.message = append(make([]byte, 0, room), one.message...)
+	}
+	one.message = append(one.message, data...)
 }
 
 // begin prepares to receive a message once its length prefix is read. If the message exceeds the stream's window and
