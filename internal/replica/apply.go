@@ -39,31 +39,34 @@ func (r *Core) ApplyEntries(a *raft.Apply) {
 	r.inbox.putApplied(finished{a, o})
 }
 
-// sliceBytes is how many bytes of a task earn a further slice of the sweep. They have about as many small puts as
+// sliceBytes is how many applied bytes earn a slice of the sweep. They have about as many small puts as
 // the largest slice can make up for. With one slice for each task, large tasks would outrun the sweep without bound.
 const sliceBytes = 256 << 10
 
 // tendState flushes and sweeps the state after a task of the apply stage. The loop does that only while the stage
 // is idle, and under load the stage may never be idle.
+//
+// A busy state gets only the slices that the writes have earned. They may block, as Apply does. Without them, garbage
+// would grow as long as the disk limits the writes.
 func (r *Core) tendState(a *raft.Apply) error {
-	if r.c.State.Busy() {
-		return nil
-	}
-	if r.flushDue.Swap(false) {
-		if err := r.c.State.Flush(); err != nil {
-			return err
-		}
-	}
-	bytes := 0
 	for _, e := range a.Entries {
-		bytes += len(e.GetData())
+		r.unswept += len(e.GetData())
 	}
-	for {
-		more, err := r.c.State.Sweep()
-		if bytes -= sliceBytes; err != nil || !more || bytes <= 0 || r.c.State.Busy() {
+	if !r.c.State.Busy() {
+		if r.flushDue.Swap(false) {
+			if err := r.c.State.Flush(); err != nil {
+				return err
+			}
+		}
+		r.unswept = max(r.unswept, sliceBytes)
+	}
+	for ; r.unswept >= sliceBytes; r.unswept -= sliceBytes {
+		if more, err := r.c.State.Sweep(); err != nil || !more {
+			r.unswept = 0
 			return err
 		}
 	}
+	return nil
 }
 
 // apply applies a task. If this member becomes an established leader within the task, the task is applied in

@@ -82,7 +82,8 @@ type State interface {
 	// error means that this member cannot continue.
 	Flush() error
 	// Sweep does about a millisecond of background work, and reports whether there is more. It
-	// never runs at the same time as Apply. An error means that this member cannot continue.
+	// never runs at the same time as Apply, and may wait for the disk if State is Busy. An error
+	// means that this member cannot continue.
 	Sweep() (more bool, err error)
 	// Checkpoint makes a copy of the state on disk for a follower that has fallen behind, and returns the
 	// position of the last entry in it. It runs on a goroutine of its own, concurrently with the other

@@ -63,8 +63,9 @@ type Core struct {
 	flushedEntry uint64 // the applied index at that flush, which may still be running
 	prepareAt    int64  // tick before which no segment is prepared
 
-	// The apply stage owns tookOver and applyFailed; the append stage owns appendFailed.
+	// The apply stage owns tookOver, unswept and applyFailed; the append stage owns appendFailed.
 	tookOver     uint64 // the term in which OnBecomeLeader was called
+	unswept      int    // applied bytes that have not had their slice of the sweep
 	applyFailed  error  // nothing is applied after it
 	appendFailed error  // nothing is written to the log after it
 

@@ -21,6 +21,7 @@ type stepped struct {
 	fs              vfs.FS
 	waiting         []func() // tasks of the stages
 	durable         uint64
+	busy            bool
 	sweeps, flushes int
 	garbage         int      // the number of sweeps until none is left
 	dropped         []uint64 // indexes of snapshots
@@ -87,7 +88,7 @@ func (s *steppedState) Apply([]*raftpb.Entry, func(uint64) bool, func(uint64, an
 	return nil, nil, nil
 }
 func (s *steppedState) Durable() uint64                        { return s.durable }
-func (s *steppedState) Busy() bool                             { return false }
+func (s *steppedState) Busy() bool                             { return s.busy }
 func (s *steppedState) Sweep() (bool, error)                   { s.sweeps++; return s.sweeps < s.garbage, nil }
 func (s *steppedState) Flush() error                           { s.flushes++; return nil }
 func (s *steppedState) Install(*raftpb.SnapshotMetadata) error { return nil }
@@ -144,6 +145,21 @@ func TestApplyStage_SweepsInProportionToItsTask(t *testing.T) {
 		f.sweeps, f.garbage = 0, tc.garbage
 		require.NoError(t, f.core.tendState(&raft.Apply{Entries: []*raftpb.Entry{{Data: make([]byte, tc.bytes)}}}))
 		require.Equal(t, tc.want, f.sweeps, "%+v", tc)
+	}
+}
+
+// On a slow disk, the store is busy for most of the time. The garbage of the writes must not pile up meanwhile.
+func TestApplyStage_SweepsABusyStoreInProportionToTheWrites(t *testing.T) {
+	for _, tc := range []struct{ tasks, bytes, want int }{{1, 1, 0}, {1, 10 * sliceBytes, 10}, {40, sliceBytes / 4, 10}} {
+		f := newStepped(t)
+		f.busy, f.garbage = true, 100
+		f.core.flushDue.Store(true)
+		for range tc.tasks {
+			require.NoError(t, f.core.tendState(&raft.Apply{Entries: []*raftpb.Entry{{Data: make([]byte, tc.bytes)}}}))
+		}
+		require.NoError(t, f.core.Turn())
+		require.Equal(t, tc.want, f.sweeps, "%+v", tc)
+		require.Zero(t, f.flushes)
 	}
 }
 
