@@ -126,7 +126,7 @@ type Waiter chan error
 // Done implements replica.Caller.
 func (w Waiter) Done(_ any, err error) { w <- err }
 
-// confirmTimeout limits Confirm. It is also the lowest limit of CatchUp.
+// confirmTimeout is the lowest limit of Confirm and of CatchUp.
 const confirmTimeout = time.Second
 
 // CatchUp does the same as Barrier, but waits for at most half of RequestTimeout. The limit must allow for four round
@@ -142,9 +142,10 @@ func (p *Proposer) CatchUp(ctx context.Context) error {
 }
 
 // Confirm blocks until a majority has confirmed the leader; see replica.Core.Confirm. It waits for at most
-// confirmTimeout. Its errors are those of CatchUp.
+// Replica.LongPause, or confirmTimeout if that is longer. A later answer would leave the leader in doubt again. Its errors
+// are those of CatchUp.
 func (p *Proposer) Confirm(ctx context.Context) error {
-	return p.awaitWithin(ctx, confirmTimeout, p.c.Replica.Confirm)
+	return p.awaitWithin(ctx, max(p.c.Replica.LongPause(), confirmTimeout), p.c.Replica.Confirm)
 }
 
 func (p *Proposer) awaitWithin(ctx context.Context, limit time.Duration, request func(replica.Caller) error) error {

@@ -37,6 +37,11 @@ func TestFirstRequestID_IsSpreadOut(t *testing.T) {
 // inCluster runs a test in virtual time, with the Proposer of member 1. Member 2 answers nothing. Member 3 answers
 // only barriers, with an index that member 1 never reaches.
 func inCluster(t *testing.T, size uint64, test func(*testing.T, *Proposer)) {
+	withElectionTimeout(t, size, time.Second, test)
+}
+
+// withElectionTimeout is inCluster with the timeouts that a member derives from its election timeout.
+func withElectionTimeout(t *testing.T, size uint64, election time.Duration, test func(*testing.T, *Proposer)) {
 	synctest.Test(t, func(t *testing.T) {
 		var members []member.Member
 		for id := uint64(1); id <= size; id++ {
@@ -59,11 +64,11 @@ func inCluster(t *testing.T, size uint64, test func(*testing.T, *Proposer)) {
 		}
 		r = replica.New(replica.Config{
 			Node: node, Log: st.Data.Log, State: st, Send: send, OnAnswered: func() {}, Now: func() time.Duration { return 0 },
-			RequestTicks: 70, RetryTicks: 5, FirstRead: 1,
+			RequestTicks: 70, RetryTicks: 5, FirstRead: 1, LongPause: election,
 		})
 		defer r.Close()
 		synctest.Wait()
-		test(t, New(Config{Replica: r, View: st.View, FirstID: 100, RequestTimeout: 7 * time.Second}))
+		test(t, New(Config{Replica: r, View: st.View, FirstID: 100, RequestTimeout: 5*time.Second + 2*election}))
 	})
 }
 
@@ -117,6 +122,21 @@ func TestBarriers_WaitForTheAppliedIndex(t *testing.T) {
 		require.ErrorIs(t, p.CatchUp(ctx), errs.TimeoutWaitAppliedIndex)
 		require.ErrorIs(t, p.Barrier(ctx), context.DeadlineExceeded)
 	})
+}
+
+// A cluster with a long election timeout may have round trips of more than a second.
+func TestConfirm_WaitsForAnElectionTimeout(t *testing.T) {
+	for election, want := range map[time.Duration]time.Duration{
+		100 * time.Millisecond: confirmTimeout,
+		10 * time.Second:       10 * time.Second,
+	} {
+		withElectionTimeout(t, 3, election, func(t *testing.T, p *Proposer) {
+			follow(t, p, 2)
+			began := time.Now()
+			require.ErrorIs(t, p.Confirm(t.Context()), errs.TimeoutWaitAppliedIndex)
+			require.Equal(t, want, time.Since(began))
+		})
+	}
 }
 
 func TestCatchUp_WaitsForFourLongRoundTrips(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -146,6 +147,9 @@ func (r *Replica) Status() Status { return r.core.Status() }
 
 // Ticks calls Core.Ticks.
 func (r *Replica) Ticks() int64 { return r.core.Ticks() }
+
+// LongPause returns Config.LongPause.
+func (r *Replica) LongPause() time.Duration { return r.core.c.LongPause }
 
 // Serving calls Core.Serving.
 func (r *Replica) Serving() <-chan struct{} { return r.core.Serving() }
