@@ -352,3 +352,30 @@ func TestForEach_ReusesItsBuffersForLongLeaves(t *testing.T) {
 		require.NoError(t, err)
 	}), 50.0)
 }
+
+// pieces records the sizes of writes. After room bytes it fails.
+type pieces struct {
+	sizes []int
+	room  int64
+}
+
+var errNoRoom = errors.New("no room")
+
+func (p *pieces) Write(b []byte) (int, error) {
+	if p.room -= int64(len(b)); p.room < 0 {
+		return 0, errNoRoom
+	}
+	p.sizes = append(p.sizes, len(b))
+	return len(b), nil
+}
+
+func TestWrite_CollectsPagesIntoPieces(t *testing.T) {
+	c := records(10_000, 17, 100)
+	plan, err := NewPlan(c.write)
+	require.NoError(t, err)
+	out := &pieces{room: plan.Bytes()}
+	require.NoError(t, Write(out, plan, c.write))
+	require.Less(t, int64(len(out.sizes)), plan.Bytes()/(8*pageSize))
+	require.LessOrEqual(t, slices.Max(out.sizes), 32*pageSize)
+	require.ErrorIs(t, Write(&pieces{room: plan.Bytes() - 1}, plan, c.write), errNoRoom)
+}

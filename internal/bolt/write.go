@@ -21,6 +21,9 @@ func (p Plan) Bytes() int64 { return int64(p.pages) * pageSize }
 // NewPlan calls content, and returns the plan of the file that it makes. content may use PutSize.
 func NewPlan(content func(*Writer) error) (Plan, error) { return layOut(nil, content) }
 
+// pieceBytes is the size at which the collected pages are written. Each write may be a system call, or a chunk of a request.
+const pieceBytes = 64 << 10
+
 // Write calls content and writes the file that it makes to w, in pieces of whole
 // pages. content must do the same as in the call of NewPlan that returned p.
 func Write(w io.Writer, p Plan, content func(*Writer) error) error {
@@ -52,6 +55,7 @@ func layOut(w io.Writer, content func(*Writer) error) (Plan, error) {
 		b.add(&b.root, item{flags: bucketElement, key: bucket.name, value: value, size: len(value)})
 	}
 	root := b.end(&b.root)
+	b.writePiece()
 	return Plan{root: root, pages: b.next}, b.err
 }
 
@@ -60,7 +64,7 @@ func layOut(w io.Writer, content func(*Writer) error) (Plan, error) {
 type Writer struct {
 	w       io.Writer // nil for a plan, which needs no values
 	next    uint64    // the id of the next page
-	page    []byte    // the buffer of the page that is written
+	piece   []byte    // complete pages that are not written yet
 	buckets []bucket
 	keys    tree // of the newest bucket
 	root    tree
@@ -228,7 +232,7 @@ func (b *Writer) end(t *tree) uint64 {
 	}
 }
 
-// write writes a page, and the pages that it overflows into.
+// write adds a page to the file, and the pages that it overflows into.
 func (b *Writer) write(items []item, size int, branch bool) {
 	pages := (size + pageSize - 1) / pageSize
 	if b.Planning() {
@@ -239,7 +243,7 @@ func (b *Writer) write(items []item, size int, branch bool) {
 	if branch {
 		flags = branchPage
 	}
-	page := appendPageHeader(b.page[:0], b.next, flags, uint16(len(items)), uint32(pages-1))
+	page := appendPageHeader(b.piece, b.next, flags, uint16(len(items)), uint32(pages-1))
 	offset := len(items) * elementBytes // from an element to its key
 	for _, i := range items {
 		if branch {
@@ -257,11 +261,19 @@ func (b *Writer) write(items []item, size int, branch bool) {
 	for _, i := range items {
 		page = append(append(page, i.key...), i.value...)
 	}
-	b.page = pad(page)
+	b.piece = pad(page)
 	b.next += uint64(pages)
-	if b.err == nil {
-		_, b.err = b.w.Write(b.page)
+	if len(b.piece) >= pieceBytes {
+		b.writePiece()
 	}
+}
+
+// writePiece writes the collected pages.
+func (b *Writer) writePiece() {
+	if b.err == nil && len(b.piece) > 0 {
+		_, b.err = b.w.Write(b.piece)
+	}
+	b.piece = b.piece[:0]
 }
 
 // pad appends zeros up to the end of the page.
