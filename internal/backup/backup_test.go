@@ -4,8 +4,10 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -254,4 +256,54 @@ func TestWriteTo_FinishesACompactionAtRevisionZero(t *testing.T) {
 	u.Save(b)
 	require.NoError(t, b.Commit())
 	require.Contains(t, buckets(t, saved(t, s))["meta"], finishedCompactKey)
+}
+
+// withKeys returns a store with n keys, which are all put at revision 2.
+func withKeys(t *testing.T, n, valueBytes int, compact bool) *store.Store {
+	t.Helper()
+	s := newStore(t)
+	u, err := mvcc.Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	for i := range n {
+		u.Put(fmt.Appendf(nil, "%016d", i), make([]byte, valueBytes), 0)
+	}
+	u.End()
+	if compact {
+		require.NoError(t, u.Compact(2))
+	}
+	b := s.NewBatch()
+	u.Save(b)
+	b.SetApplied(store.Applied{Index: 2, Term: 1, Revision: 2})
+	require.NoError(t, b.Commit())
+	return s
+}
+
+func TestFile_NeedsLittleMemoryForStatusAndHash(t *testing.T) {
+	const keys, valueBytes = 4000, 250
+	status := func(f *File) error { _, err := f.Status(); return err }
+	hash := func(f *File) error { _, err := f.HashKV(0); return err }
+	for name, c := range map[string]struct {
+		read        func(*File) error
+		compact     bool
+		bytesPerKey uint64
+	}{
+		"status":                    {status, true, 200},
+		"hash":                      {hash, true, 200},
+		"hash without a compaction": {hash, false, 50},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, err := Open(vfs.Default, saved(t, withKeys(t, keys, valueBytes, c.compact)))
+			require.NoError(t, err)
+			defer f.Close()
+			least := uint64(math.MaxUint64)
+			for range 3 { // other goroutines allocate, too
+				var before, after runtime.MemStats
+				runtime.ReadMemStats(&before)
+				require.NoError(t, c.read(f))
+				runtime.ReadMemStats(&after)
+				least = min(least, after.TotalAlloc-before.TotalAlloc)
+			}
+			require.Less(t, least/keys, c.bytesPerKey)
+		})
+	}
 }

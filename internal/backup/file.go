@@ -159,7 +159,7 @@ func (f *File) Status() (Status, error) {
 				}
 				s.Revision = rev.Main
 				var kv mvccpb.KeyValue
-				if err := kv.UnmarshalVT(value); err != nil {
+				if err := kv.UnmarshalVTUnsafe(value); err != nil {
 					return fmt.Errorf("revision %v: %w", rev, err)
 				}
 				if tombstone {

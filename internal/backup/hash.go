@@ -14,7 +14,6 @@ import (
 // revision; 0 stands for the newest. Errors: errs.Compacted, errs.FutureRev.
 func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 	h := mvcc.Hash{Compacted: -1}
-	var newest int64
 	if _, err := f.db.ForEach(metaBucket, func(key, value []byte) error {
 		if string(key) != scheduledCompactKey {
 			return nil
@@ -25,22 +24,8 @@ func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 	}); err != nil {
 		return h, f.wrap(err)
 	}
-	// kept has the newest record of each key that is live at the requested revision.
-	kept := map[string]store.Revision{}
-	if err := f.records(func(r store.Revision, tombstone bool, _, value []byte) error {
-		newest = r.Main
-		if revision > 0 && r.Main > revision {
-			return nil
-		}
-		var kv mvccpb.KeyValue
-		if err := kv.UnmarshalVT(value); err != nil {
-			return fmt.Errorf("revision %v: %w", r, err)
-		}
-		if delete(kept, string(kv.Key)); !tombstone {
-			kept[string(kv.Key)] = r
-		}
-		return nil
-	}); err != nil {
+	kept, newest, err := f.keptRecords(h.Compacted, revision)
+	if err != nil {
 		return h, err
 	}
 	newest = max(newest, h.Compacted, 1)
@@ -53,16 +38,13 @@ func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 	case revision < h.Compacted:
 		return h, errs.Compacted
 	}
-	left := map[store.Revision]bool{}
-	for _, r := range kept {
-		left[r] = true
-	}
 	sum := crc32.New(castagnoli)
 	sum.Write([]byte(keyBucket))
-	err := f.records(func(r store.Revision, tombstone bool, key, value []byte) error {
-		switch {
+	place := -1
+	err = f.records(func(r store.Revision, tombstone bool, key, value []byte) error {
+		switch place++; {
 		case r.Main > h.Revision:
-		case r.Main <= h.Compacted && len(left) > 0 && !left[r]:
+		case place < len(kept) && !kept[place]:
 		case r.Main == h.Compacted && tombstone:
 		default:
 			sum.Write(key)
@@ -72,6 +54,42 @@ func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 	})
 	h.Hash = sum.Sum32()
 	return h, err
+}
+
+// keptRecords returns the revision of the newest record, and a flag for each record up to the compacted revision. The flag is
+// set if the record is the live one of its key at revision. If no key is live there, kept is nil.
+func (f *File) keptRecords(compacted, revision int64) (kept []bool, newest int64, err error) {
+	live := map[string]int{} // the position of the key's record in the file
+	place, old := -1, 0
+	err = f.records(func(r store.Revision, tombstone bool, _, value []byte) error {
+		place, newest = place+1, r.Main
+		if revision > 0 && r.Main > revision {
+			return nil
+		}
+		var kv mvccpb.KeyValue
+		if err := kv.UnmarshalVTUnsafe(value); err != nil {
+			return fmt.Errorf("revision %v: %w", r, err)
+		}
+		if r.Main <= compacted {
+			old++
+		}
+		if tombstone {
+			delete(live, string(kv.Key))
+		} else if old > 0 { // otherwise there are no flags, and the keys are not needed
+			live[string(kv.Key)] = place
+		}
+		return nil
+	})
+	if err != nil || len(live) == 0 {
+		return nil, newest, err
+	}
+	kept = make([]bool, old)
+	for _, place := range live {
+		if place < old {
+			kept[place] = true
+		}
+	}
+	return kept, newest, nil
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
