@@ -196,6 +196,26 @@ func TestNewPaced_RestsAmongSmallRecords(t *testing.T) {
 	require.Greater(t, rests, records/200)
 }
 
+func TestNewPaced_RestsAmongLeases(t *testing.T) {
+	const n = 10_000
+	s := newStore(t)
+	leases, err := lease.Load(s)
+	require.NoError(t, err)
+	b := s.NewBatch()
+	for id := range int64(n) {
+		leases.Grant(b, id+1, 60)
+	}
+	require.NoError(t, b.Commit())
+	rests := 0
+	file, err := NewPaced(t.Context(), s, func() { rests++ })
+	require.NoError(t, err)
+	require.Greater(t, rests, n/200)
+	rests = 0
+	_, err = file.WriteTo(io.Discard)
+	require.NoError(t, err)
+	require.Greater(t, rests, n/200)
+}
+
 func TestVerify_FindsDamage(t *testing.T) {
 	path := upstreams(t)
 	good, err := os.ReadFile(path)

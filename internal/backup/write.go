@@ -345,6 +345,7 @@ func (f *Snapshot) leases(put func(key, value []byte) error) error {
 	defer leases.Close()
 	for leases.Next() {
 		value, err := leases.Value()
+		f.worked(len(value))
 		if err == nil {
 			value, err = withFullTTL(value)
 		}
