@@ -87,17 +87,22 @@ func (f *File) Verify() error {
 }
 
 // Index returns the index of the last entry that was applied to the database.
-func (f *File) Index() (index uint64, err error) {
+func (f *File) Index() (index uint64, err error) { return f.metaNumber(indexKey) }
+
+// Term returns the term that the database has for that entry, or 0 if it has none.
+func (f *File) Term() (term uint64, err error) { return f.metaNumber(termKey) }
+
+func (f *File) metaNumber(name string) (n uint64, err error) {
 	_, err = f.db.ForEach(metaBucket, func(key, value []byte) (err error) {
-		if string(key) == indexKey {
-			index, err = number(value)
+		if string(key) == name {
+			n, err = number(value)
 		}
 		return err
 	})
 	if err != nil {
 		return 0, f.wrap(err)
 	}
-	return index, nil
+	return n, nil
 }
 
 // AuthEnabled reports whether authentication is enabled in the database.

@@ -42,7 +42,10 @@ const batchBytes = 512 << 10
 // Restore writes the state of a snapshot into an empty store, as the first state of a new
 // cluster.
 func (f *File) Restore(to *store.Store, o Options) (store.Applied, error) {
-	return f.write(context.Background(), to, func(r *restoring) error {
+	return f.write(to, func(r *restoring) error {
+		if err := r.readData(context.Background()); err != nil {
+			return err
+		}
 		if o.BumpRevision > 1<<62-uint64(r.applied.Revision) {
 			return fmt.Errorf("revision %d cannot be raised by %d", r.applied.Revision, o.BumpRevision)
 		}
@@ -62,28 +65,31 @@ func (f *File) Restore(to *store.Store, o Options) (store.Applied, error) {
 }
 
 // Convert writes the state of a member's database into an empty store, with the cluster that
-// the member belongs to. correct, if set, may change the members before they are written.
+// the member belongs to. correct, if set, may change the members. It is called before the keys are read, so it can
+// refuse a large database at once.
 // If ctx ends, Convert returns its cause.
 func (f *File) Convert(ctx context.Context, to *store.Store, correct func(*member.View) error) (store.Applied, error) {
-	return f.write(ctx, to, func(r *restoring) error {
+	return f.write(to, func(r *restoring) error {
 		if r.applied.Index == 0 || len(r.members.Members) == 0 {
 			return errors.New("the database names no applied entry or no members, as with upstream 3.4 before its first key: " +
 				"delete the data if it is not needed, or start upstream's etcd, put a key, and stop it")
 		}
-		if correct == nil {
-			return nil
+		if correct != nil {
+			if err := correct(&r.members); err != nil {
+				return err
+			}
 		}
-		return correct(&r.members)
+		return r.readData(ctx)
 	})
 }
 
-// write puts the state of the file into a store. Before the last commit it calls change, which may alter
-// the members, the applied position and the compacted revision.
-func (f *File) write(ctx context.Context, to *store.Store, change func(*restoring) error) (store.Applied, error) {
+// write puts the state of the file into a store. It calls fill between readCluster and the last commit. fill must call
+// readData, and may alter the members, the applied position and the compacted revision.
+func (f *File) write(to *store.Store, fill func(*restoring) error) (store.Applied, error) {
 	r := restoring{file: f, store: to, batch: to.NewBatch(), compacted: -1}
-	err := r.read(ctx)
+	err := r.readCluster()
 	if err == nil {
-		err = change(&r)
+		err = fill(&r)
 	}
 	if err == nil {
 		err = r.finish()
@@ -106,7 +112,22 @@ type restoring struct {
 	compacted int64 // -1 if there was no compaction
 }
 
-func (r *restoring) read(ctx context.Context) error {
+// readCluster reads the members, the alarms, the applied position and the compacted revision. It writes nothing.
+func (r *restoring) readCluster() error {
+	for _, bucket := range []struct {
+		name string
+		add  func(key, value []byte) error
+	}{{metaBucket, r.meta}, {alarmBucket, r.alarm}, {clusterBucket, r.cluster}, {membersBucket, r.member}, {removedBucket, r.removed}} {
+		if _, err := r.file.db.ForEach(bucket.name, bucket.add); err != nil {
+			return err
+		}
+	}
+	slices.Sort(r.members.Removed)
+	return nil
+}
+
+// readData writes the users, the records and the leases into the store, and finds the revision.
+func (r *restoring) readData(ctx context.Context) error {
 	if err := r.users(); err != nil {
 		return err
 	}
@@ -122,15 +143,9 @@ func (r *restoring) read(ctx context.Context) error {
 	if !found {
 		return errNoKeys
 	}
-	for _, bucket := range []struct {
-		name string
-		add  func(key, value []byte) error
-	}{{metaBucket, r.meta}, {leaseBucket, r.lease}, {alarmBucket, r.alarm}, {clusterBucket, r.cluster}, {membersBucket, r.member}, {removedBucket, r.removed}} {
-		if _, err := r.each(bucket.name, bucket.add); err != nil {
-			return err
-		}
+	if _, err := r.each(leaseBucket, r.lease); err != nil {
+		return err
 	}
-	slices.Sort(r.members.Removed)
 	r.applied.Revision = max(r.applied.Revision, r.compacted, 1)
 	return nil
 }

@@ -268,17 +268,18 @@ func (c *conversion) convert() (err error) {
 		c.Logger.Warn("keys were written with the API v2; they are not converted, and stay only in the old data")
 	}
 	fill := func(to *store.Store) (store.Applied, error) {
-		var clusterVersion string
-		a, err := file.Convert(context.Background(), to, func(v *member.View) error {
-			clusterVersion = v.Version
+		var term uint64
+		a, err := file.Convert(context.Background(), to, func(v *member.View) (err error) {
 			if err := c.correctMembers(v, file, log); err != nil {
 				return err
 			}
-			return checkTail(v, enabled, log.Entries)
+			if err := checkTail(v, enabled, log.Entries); err != nil {
+				return err
+			}
+			term, err = appliedTerm(file, v.Version, log)
+			return err
 		})
-		if err == nil {
-			a.Term, err = appliedTerm(a, clusterVersion, log)
-		}
+		a.Term = term
 		return a, err
 	}
 	d, err := datadir.Open(datadir.Options{
@@ -303,15 +304,23 @@ func (c *conversion) convert() (err error) {
 // Upstream 3.4 does not update the term in the database. That term is missing, or left from an earlier index or
 // another cluster. If the log has not committed the entry, a later leader may have replaced it. No term of this cluster is
 // above that of the HardState.
-func appliedTerm(a store.Applied, clusterVersion string, log *upstream.Log) (uint64, error) {
-	implausible := a.Term == 0 || a.Term > log.HardState.GetTerm()
+func appliedTerm(file *backup.File, clusterVersion string, log *upstream.Log) (uint64, error) {
+	index, err := file.Index()
+	if err != nil {
+		return 0, err
+	}
+	term, err := file.Term()
+	if err != nil {
+		return 0, err
+	}
+	implausible := term == 0 || term > log.HardState.GetTerm()
 	switch {
 	case log.Term == 0 && (implausible || clusterVersion < "3.5"):
-		return 0, fmt.Errorf("the log lacks entry %d, the last one of the database, as after a power cut: %s", a.Index, advice)
-	case log.Term != 0 && (implausible || a.Term < log.Term || log.Committed >= a.Index):
+		return 0, fmt.Errorf("the log lacks entry %d, the last one of the database, as after a power cut: %s", index, advice)
+	case log.Term != 0 && (implausible || term < log.Term || log.Committed >= index):
 		return log.Term, nil
 	}
-	return a.Term, nil
+	return term, nil
 }
 
 // correctMembers makes the members of a database agree with its log; see member.View.Follow.

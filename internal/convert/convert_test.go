@@ -10,6 +10,7 @@ import (
 	"math"
 	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -187,9 +188,8 @@ func TestFromUpstream_PowerCut(t *testing.T) {
 	require.Greater(t, cuts, 20)
 }
 
-// The power is cut when the store has an entry of which the log does not know yet that it is committed. The snapshot
-// of upstream's begins behind the store, and counts only if the log says that it is committed.
-func TestToUpstream_LogBehindTheStore(t *testing.T) {
+// withPut returns the disk of a member with a put at index 2. The store has the put, but the commit index of the log is 1.
+func withPut(t *testing.T, value []byte) *disk.FS {
 	fs := disk.New()
 	s, err := state.Open(state.Options{
 		Data: datadir.Options{
@@ -199,7 +199,7 @@ func TestToUpstream_LogBehindTheStore(t *testing.T) {
 		CacheBytes: 1 << 10, Machine: machine.Options{MaxLearners: 1, MinTTL: 2},
 	})
 	require.NoError(t, err)
-	put := &etcdserverpb.InternalRaftRequest{Header: &etcdserverpb.RequestHeader{ID: 7}, Put: &etcdserverpb.PutRequest{Key: []byte("k"), Value: []byte("v")}}
+	put := &etcdserverpb.InternalRaftRequest{Header: &etcdserverpb.RequestHeader{ID: 7}, Put: &etcdserverpb.PutRequest{Key: []byte("k"), Value: value}}
 	data, err := put.MarshalVT()
 	require.NoError(t, err)
 	last := &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: proto.Uint64(2), Index: proto.Uint64(2), Data: data}
@@ -208,7 +208,13 @@ func TestToUpstream_LogBehindTheStore(t *testing.T) {
 	_, _, err = s.Apply(append(s.Data.Recovered.Entries, last), func(uint64) bool { return false }, nil)
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(s.Data.Log.Close(), s.Close()))
+	return fs
+}
 
+// The power is cut when the store has an entry of which the log does not know yet that it is committed. The snapshot
+// of upstream's begins behind the store, and counts only if the log says that it is committed.
+func TestToUpstream_LogBehindTheStore(t *testing.T) {
+	fs := withPut(t, []byte("v"))
 	require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.7.0"))
 	log, err := upstream.ReadLog(fs, "data/member/wal", 2)
 	require.NoError(t, err)
@@ -447,5 +453,49 @@ func TestFromUpstream_RefusesAnUnknownTerm(t *testing.T) {
 			require.NoError(t, err)
 			require.EqualValues(t, 2, open(t, fs).Data.Applied.Term)
 		}
+	}
+}
+
+// countOps counts the operations of one kind on paths that contain part.
+func countOps(fs *disk.FS, kind disk.Op, part string) (count func() int) {
+	var mu sync.Mutex
+	n := 0
+	fs.Inject(func(op disk.Op, path string) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if op == kind && strings.Contains(path, part) {
+			n++
+		}
+		return nil
+	})
+	return func() int {
+		mu.Lock()
+		defer mu.Unlock()
+		return n
+	}
+}
+
+func TestToUpstream_RefusesBeforeItWritesTheDatabase(t *testing.T) {
+	fs := withTail(t, &etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("k")}})
+	writes := countOps(fs, disk.OpWrite, databaseFile)
+	require.ErrorContains(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.6.0"), "entry 2 is not applied")
+	require.Zero(t, writes())
+}
+
+func TestFromUpstream_RefusesBeforeItWritesRecords(t *testing.T) {
+	plain, err := (&etcdserverpb.InternalRaftRequest{AuthUserAdd: &etcdserverpb.AuthUserAddRequest{Name: "u", Password: "p"}}).MarshalVT()
+	require.NoError(t, err)
+	term := proto.Uint64(2)
+	for reason, entries := range map[string][]*raftpb.Entry{
+		"the log lacks entry 2":  nil,
+		"entry 3 has a password": {{Index: proto.Uint64(2), Term: term}, {Index: proto.Uint64(3), Term: term, Data: plain}},
+	} {
+		fs := withPut(t, make([]byte, 1<<20)) // more than one batch
+		require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.4.0"))
+		log := &upstream.Log{ClusterID: 1, MemberID: 1, Entries: entries, HardState: &raftpb.HardState{Term: term}}
+		require.NoError(t, upstream.WriteLog(fs, "data/member/wal", log, &raftpb.SnapshotMetadata{Index: proto.Uint64(1), Term: proto.Uint64(1)}))
+		writes := countOps(fs, disk.OpWrite, ".seg")
+		require.ErrorContains(t, convert(fs), reason)
+		require.Zero(t, writes(), reason)
 	}
 }

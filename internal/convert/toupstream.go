@@ -94,6 +94,11 @@ func (c *conversion) removeReserve() error {
 // writeUpstream writes upstream's directory "member": a database, a snapshot with the members, and a log with the later
 // entries.
 func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
+	r := d.Recovered
+	entries, err := tailForUpstream(r.Entries[d.Applied.Index-r.Prev.Index:], target)
+	if err != nil {
+		return err
+	}
 	snap, log := c.path(makingDir, memberDir, "snap"), c.path(makingDir, memberDir, "wal")
 	if err := errors.Join(c.FS.RemoveAll(c.path(makingDir)), c.FS.RemoveAll(c.path(completeDir))); err != nil {
 		return err
@@ -110,13 +115,8 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	if err := c.writeFile(c.FS.PathJoin(snap, "db"), file.WriteDatabase); err != nil {
 		return err
 	}
-	r := d.Recovered
 	at := &raftpb.SnapshotMetadata{Index: &d.Applied.Index, Term: &d.Applied.Term, ConfState: d.Applied.ConfState}
 	if err := upstream.WriteSnapshot(c.FS, snap, file.Members(), at); err != nil {
-		return err
-	}
-	entries, err := tailForUpstream(r.Entries[d.Applied.Index-r.Prev.Index:], target)
-	if err != nil {
 		return err
 	}
 	if len(entries) > 0 {
