@@ -204,13 +204,14 @@ func (r *reader) record(in io.Reader, at, left int64) (int64, error) {
 	if _, err := io.ReadFull(in, b); err != nil {
 		return 0, err
 	}
-	if err := r.take(b[:size-padding]); err != nil {
+	kind, data, err := r.verify(b[:size-padding])
+	if err != nil {
 		if torn(b, at+frameBytes) {
 			err = errTorn
 		}
 		return 0, err
 	}
-	return frameBytes + size, nil
+	return frameBytes + size, r.use(kind, data)
 }
 
 // torn reports whether the record b, split at the boundaries of disk sectors, has a part that is all zeros. at is
@@ -253,30 +254,33 @@ func parseRecord(b []byte) (kind, sum uint64, data []byte, err error) {
 	return kind, sum, data, nil
 }
 
-// take checks the content of a record, and adds it to the log.
-func (r *reader) take(b []byte) error {
+// verify parses the content of a record, and compares its checksum.
+func (r *reader) verify(b []byte) (kind uint64, data []byte, err error) {
 	kind, sum, data, err := parseRecord(b)
 	if err != nil {
-		return err
+		return 0, nil, err
 	}
 	if kind == sumRecord {
 		if r.begun && uint32(sum) != r.sum {
-			return errors.New("the checksum of the file before differs")
+			return 0, nil, errors.New("the checksum of the file before differs")
 		}
 		r.sum, r.begun = uint32(sum), true
-		return nil
+		return kind, nil, nil
 	}
 	r.sum = crc32.Update(r.sum, castagnoli, data)
 	if r.sum != uint32(sum) {
-		return errors.New("the checksum differs")
+		return 0, nil, errors.New("the checksum differs")
 	}
-	return r.use(kind, data)
+	return kind, data, nil
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// use adds an intact record to the log.
 func (r *reader) use(kind uint64, data []byte) error {
 	switch l := r.log; kind {
+	case sumRecord:
+		return nil
 	case metadataRecord:
 		fields, err := numbers(data)
 		l.MemberID, l.ClusterID = fields[1], fields[2]

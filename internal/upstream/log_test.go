@@ -133,3 +133,12 @@ func TestReadLog_ASnapshotOfAnotherTermDiscardsLaterEntries(t *testing.T) {
 		require.Equal(t, c.term, log.Term, name)
 	}
 }
+
+// A record with a correct checksum is not torn, even if its value has a sector of zeros.
+func TestReadLog_RefusesAGapBeforeAValueOfZeros(t *testing.T) {
+	fs := disk.New()
+	entries := []*raftpb.Entry{{Index: proto.Uint64(5), Data: make([]byte, 2048)}}
+	require.NoError(t, WriteLog(fs, ".", &Log{Entries: entries, HardState: &raftpb.HardState{Commit: proto.Uint64(5)}}, nil))
+	_, err := ReadLog(fs, ".", 2)
+	require.ErrorContains(t, err, "entry 5 follows entry 2")
+}
