@@ -368,31 +368,39 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	log, err := upstream.ReadLog(c.FS, dir, math.MaxUint64)
-	if err != nil {
-		return nil, err
+	log, err := upstream.ReadLog(c.FS, dir, index)
+	if err != nil { // the entries may continue after a received database
+		log, _ = upstream.ReadLog(c.FS, dir, math.MaxUint64) // without such a database, the first error is returned
 	}
-	if log.Snapshot > index {
-		received, err := backup.Open(c.FS, c.path(memberDir, "snap", fmt.Sprintf("%016x.snap.db", log.Snapshot)))
-		if err != nil {
-			return nil, fmt.Errorf("the database ends at entry %d, and the log needs one up to entry %d: %w", index, log.Snapshot, err)
-		}
-		if err := (*file).Close(); err != nil {
-			return nil, errors.Join(err, received.Close())
-		}
-		*file = received
-		if index, err = received.Index(); err != nil {
+	if log != nil && log.Snapshot > index {
+		if index, err = c.openReceived(file, index, log.Snapshot); err != nil {
 			return nil, err
-		} else if index < log.Snapshot {
-			return nil, fmt.Errorf("%s ends at entry %d, and the log needs a database up to entry %d", received.Path, index, log.Snapshot)
 		}
+		log, err = upstream.ReadLog(c.FS, dir, index)
 	}
-	if log, err = upstream.ReadLog(c.FS, dir, index); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	h := log.HardState
 	log.HardState = &raftpb.HardState{Term: proto.Uint64(h.GetTerm()), Vote: proto.Uint64(h.GetVote()), Commit: proto.Uint64(max(h.GetCommit(), index))}
 	return log, nil
+}
+
+// openReceived replaces *file, which ends at the entry index, by the database that was received for a snapshot. It returns
+// the last entry of that database.
+func (c *conversion) openReceived(file **backup.File, index, snapshot uint64) (uint64, error) {
+	received, err := backup.Open(c.FS, c.path(memberDir, "snap", fmt.Sprintf("%016x.snap.db", snapshot)))
+	if err != nil {
+		return 0, fmt.Errorf("the database ends at entry %d, and the log needs one up to entry %d: %w", index, snapshot, err)
+	}
+	if err := (*file).Close(); err != nil {
+		return 0, errors.Join(err, received.Close())
+	}
+	*file = received
+	if index, err = received.Index(); err == nil && index < snapshot {
+		err = fmt.Errorf("%s ends at entry %d, and the log needs a database up to entry %d", received.Path, index, snapshot)
+	}
+	return index, err
 }
 
 // switchOver moves the old data aside and puts the data of makingDir in its place. The data directory must be locked.

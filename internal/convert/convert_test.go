@@ -499,3 +499,40 @@ func TestFromUpstream_RefusesBeforeItWritesRecords(t *testing.T) {
 		require.Zero(t, writes(), reason)
 	}
 }
+
+// forUpstream converts the data on a disk for upstream 3.7, and returns the disk.
+func forUpstream(t *testing.T, fs *disk.FS) *disk.FS {
+	require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, "3.7.0"))
+	return fs
+}
+
+// The log of upstream has all entries since its last snapshot, and may be larger than the database.
+func TestFromUpstream_ReadsTheLogOnce(t *testing.T) {
+	fs := forUpstream(t, withPut(t, nil))
+	opened := countOps(fs, disk.OpOpen, "data/member/wal/0000000000000000-0000000000000000.wal")
+	require.NoError(t, convert(fs))
+	require.Equal(t, 1, opened())
+}
+
+// The member has stopped before it installed the database of the leader.
+func TestFromUpstream_UsesAReceivedDatabase(t *testing.T) {
+	older, err := forUpstream(t, withTail(t, &etcdserverpb.InternalRaftRequest{})).ReadFile("data/member/snap/db")
+	require.NoError(t, err)
+	for _, later := range []int{0, 1} {
+		fs := forUpstream(t, withPut(t, nil))
+		log, err := upstream.ReadLog(fs, "data/member/wal", math.MaxUint64)
+		require.NoError(t, err)
+		index, term := log.Snapshot, log.HardState.Term
+		log.Entries = []*raftpb.Entry{{Index: proto.Uint64(index + 1), Term: term, Data: make([]byte, 2048)}}[:later]
+		require.NoError(t, upstream.WriteLog(fs, "data/member/wal", log, &raftpb.SnapshotMetadata{Index: &index, Term: term}))
+		require.NoError(t, fs.Rename("data/member/snap/db", "received"))
+		require.NoError(t, fs.WriteFile("data/member/snap/db", older))
+		require.ErrorContains(t, convert(fs), fmt.Sprintf("the log needs one up to entry %d", index))
+
+		require.NoError(t, fs.Rename("received", fmt.Sprintf("data/member/snap/%016x.snap.db", index)))
+		require.NoError(t, convert(fs))
+		s := open(t, fs)
+		require.EqualValues(t, 2, s.View().Keys.Revision)
+		require.Len(t, s.Data.Recovered.Entries, later)
+	}
+}
