@@ -2,6 +2,7 @@ package archive
 
 import (
 	"io"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -248,4 +249,21 @@ func TestAddBase_GetsRoomFromBasesThatExpireLater(t *testing.T) {
 	}
 	require.NoError(t, w.AddBase(nil))
 	require.Zero(t, w.FailedBases())
+}
+
+// A failed read is not reported as a file of another format.
+func TestRestore_ReturnsTheErrorOfARead(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, 1)
+	require.NoError(t, w.Write())
+	h.base(fs)
+	w.Close()
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpRead && strings.Contains(path, "entries-") {
+			return syscall.EIO
+		}
+		return nil
+	})
+	_, err := Restore(fs, "archive", Moment{Revision: 1}, "scratch", io.Discard)
+	require.ErrorIs(t, err, syscall.EIO)
 }

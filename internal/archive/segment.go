@@ -111,6 +111,9 @@ func (r *segmentReader) begin() error {
 		r.empty = true
 		return nil
 	}
+	if err != nil && err != bufio.ErrBufferFull {
+		return err
+	}
 	text, ok := strings.CutPrefix(string(line), format)
 	if err != nil || !ok {
 		return errors.New("it does not begin as an archive of this version does")
