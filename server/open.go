@@ -32,7 +32,7 @@ func (m *Member) openState(ctx context.Context) error {
 	if err := m.checkDirectories(); err != nil {
 		return err
 	}
-	if err := convert.FromUpstream(convert.Options{FS: m.fs, Path: c.directory(), Log: c.WALDir, Lock: upstream.Lock, Logger: m.logger}); err != nil {
+	if err := convert.FromUpstream(ctx, convert.Options{FS: m.fs, Path: c.directory(), Log: c.WALDir, Lock: upstream.Lock, Logger: m.logger}); err != nil {
 		return err
 	}
 	logPath := datadir.LogPath(m.fs, c.directory(), c.WALDir)

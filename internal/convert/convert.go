@@ -53,7 +53,9 @@ const (
 // The member keeps its ID, its cluster, its state, and the log entries that it has not applied yet. The old
 // files stay in the directory, under a name that is logged. An interrupted conversion is repeated or
 // completed. If there is no such data, FromUpstream only cleans up after interrupted conversions.
-func FromUpstream(o Options) error {
+//
+// If ctx ends while the keys are converted, FromUpstream returns an error with its cause, and the data is unchanged.
+func FromUpstream(ctx context.Context, o Options) error {
 	c := newConversion(o)
 	if err := c.resume(); err != nil {
 		return err
@@ -66,7 +68,10 @@ func FromUpstream(o Options) error {
 	lock, err := c.lockDatabase()
 	if err == nil {
 		defer lock.Close()
-		err = c.convert()
+		err = c.convert(ctx)
+	}
+	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+		return fmt.Errorf("the conversion of --data-dir %s was stopped; the data is unchanged: %w", o.Path, err)
 	}
 	if err != nil {
 		return fmt.Errorf("--data-dir %s has data of upstream's etcd, which cannot be converted; it is unchanged: %w", o.Path, err)
@@ -232,7 +237,7 @@ func (c *conversion) exists(path string) (bool, error) {
 }
 
 // convert writes the new data to makingDir. The database must be locked.
-func (c *conversion) convert() (err error) {
+func (c *conversion) convert(ctx context.Context) (err error) {
 	if c.Log != "" {
 		return fmt.Errorf("its log is in --wal-dir %s: stop, move the files of the log to %s, and start without --wal-dir", c.Log, c.path(memberDir, "wal"))
 	}
@@ -269,7 +274,7 @@ func (c *conversion) convert() (err error) {
 	}
 	fill := func(to *store.Store) (store.Applied, error) {
 		var term uint64
-		a, err := file.Convert(context.Background(), to, func(v *member.View) (err error) {
+		a, err := file.Convert(ctx, to, func(v *member.View) (err error) {
 			if err := c.correctMembers(v, file, log); err != nil {
 				return err
 			}

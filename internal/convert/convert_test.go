@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -68,7 +69,7 @@ func unpack(t testing.TB, fs *disk.FS, name string) {
 }
 
 func convert(fs *disk.FS) error {
-	return FromUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()})
+	return FromUpstream(context.Background(), Options{FS: fs, Path: "data", Logger: zap.NewNop()})
 }
 
 // open starts the state in the directory, and applies what is committed.
@@ -123,6 +124,21 @@ func TestFromUpstream_StoppedMember(t *testing.T) {
 	require.NoError(t, err)
 	require.ElementsMatch(t, []string{"lock", "member", "upstream-member"}, names)
 	require.NoError(t, convert(fs), "there is nothing more to do")
+}
+
+func TestFromUpstream_StopsWhenItsContextEnds(t *testing.T) {
+	fs := left(t, "stopped")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := FromUpstream(ctx, Options{FS: fs, Path: "data", Logger: zap.NewNop()})
+	require.ErrorIs(t, err, context.Canceled)
+	require.ErrorContains(t, err, "was stopped")
+	names, err := fs.List("data")
+	require.NoError(t, err)
+	require.Equal(t, []string{"member"}, names)
+
+	require.NoError(t, convert(fs))
+	require.EqualValues(t, 2174887916, hash(t, open(t, fs), 43))
 }
 
 // The last writes of a killed member are in its log alone. The last entry was not committed as far
@@ -288,7 +304,7 @@ func TestFromUpstream_LeavesAnotherConversionAlone(t *testing.T) {
 		require.NoError(t, fs.MkdirAll(path, 0o700))
 	}
 	o := Options{FS: fs, Path: "data", Logger: zap.NewNop(), Lock: func(string) (io.Closer, error) { return nil, syscall.EWOULDBLOCK }}
-	require.ErrorIs(t, FromUpstream(o), syscall.EWOULDBLOCK)
+	require.ErrorIs(t, FromUpstream(t.Context(), o), syscall.EWOULDBLOCK)
 	for _, path := range files {
 		_, err := fs.Stat(path)
 		require.NoError(t, err)

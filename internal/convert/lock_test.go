@@ -67,21 +67,21 @@ func TestFromUpstream_HoldsTheLockThroughTheSwitch(t *testing.T) {
 			return fs.RemoveAll("data/converted")
 		}), nil
 	}}
-	require.NoError(t, FromUpstream(o))
+	require.NoError(t, FromUpstream(t.Context(), o))
 	require.EqualValues(t, 24, open(t, fs).View().Keys.Revision)
 }
 
 func TestFromUpstream_FailsIfTheNewDataIsGone(t *testing.T) {
 	fs := left(t, "killed")
 	o := once(t, fs, "rename data/converted", func() { require.NoError(t, fs.RemoveAll("data/converted/member")) })
-	require.ErrorIs(t, FromUpstream(o), os.ErrNotExist)
+	require.ErrorIs(t, FromUpstream(t.Context(), o), os.ErrNotExist)
 	require.ErrorContains(t, convert(fs), "move data/upstream-member to data/member", "the next start must not bootstrap either")
 }
 
 func TestFromUpstream_RefusesAStartDuringTheSwitch(t *testing.T) {
 	fs := left(t, "killed")
 	o := once(t, fs, "rename data/upstream-member", func() { require.ErrorIs(t, convert(fs), datadir.ErrInUse) })
-	require.NoError(t, FromUpstream(o))
+	require.NoError(t, FromUpstream(t.Context(), o))
 	require.EqualValues(t, 24, open(t, fs).View().Keys.Revision)
 }
 
@@ -101,7 +101,7 @@ func TestFromUpstream_KeepsTheDataOfAnOvertakingConversion(t *testing.T) {
 				require.Error(t, convert(fs))
 				fs.Inject(nil)
 			})
-			_ = FromUpstream(o) // it may fail, but must keep the data
+			_ = FromUpstream(t.Context(), o) // it may fail, but must keep the data
 			require.NoError(t, convert(fs))
 			require.EqualValues(t, 24, open(t, fs).View().Keys.Revision)
 		})

@@ -23,7 +23,10 @@ func TestConversions_RefuseALogOnAnotherMount(t *testing.T) {
 	_, err = vfs.Clone(left(t, "stopped"), vfs.Default, "data", dir)
 	require.NoError(t, err)
 	o, log := Options{FS: vfs.Default, Path: dir, Logger: zap.NewNop()}, filepath.Join(dir, memberDir, "wal")
-	for _, convert := range []func(Options) error{FromUpstream, func(o Options) error { return ToUpstream(o, "3.7.0") }} {
+	for _, convert := range []func(Options) error{
+		func(o Options) error { return FromUpstream(t.Context(), o) },
+		func(o Options) error { return ToUpstream(o, "3.7.0") },
+	} {
 		require.NoError(t, os.RemoveAll(other))
 		require.NoError(t, os.CopyFS(other, os.DirFS(log)))
 		require.NoError(t, os.RemoveAll(log))

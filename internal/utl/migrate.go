@@ -46,7 +46,7 @@ The old data stays in the directory.`,
 			return &failure{exitError, fmt.Errorf("--target-version %s needs --to-upstream: without it, the data is converted for this program", *target)}
 		}
 		o := convert.Options{FS: vfs.Default, Path: *dir, Log: *log, Lock: upstream.Lock, Logger: t.log}
-		migrate := convert.FromUpstream
+		migrate := func(o convert.Options) error { return convert.FromUpstream(cmd.Context(), o) }
 		if *back {
 			migrate = func(o convert.Options) error { return convert.ToUpstream(o, n.String()) }
 		}
