@@ -211,7 +211,7 @@ func (p *Proxy) methods() []rpc.Method {
 		switch {
 		case one.Inline != nil || one.Stream != nil:
 		case m.ClientStreams || m.ServerStreams:
-			one.Stream = p.relayStream
+			one.Stream = func(ctx context.Context, s *rpc.Stream) error { return p.relayStream(ctx, s, m.ClientStreams) }
 		default:
 			one.Inline = p.relay
 		}

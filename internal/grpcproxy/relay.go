@@ -225,8 +225,8 @@ const authenticatePath = "/etcdserverpb.Auth/Authenticate"
 var bidi = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 
 // relayStream passes the messages of a stream on, both ways. It reads from each side only as fast as the other side
-// accepts messages. A refused request ends the stream after the answers to the earlier ones.
-func (p *Proxy) relayStream(ctx context.Context, s *rpc.Stream) error {
+// accepts messages. A refused request ends the stream. If the method takes several requests, the earlier ones are answered first.
+func (p *Proxy) relayStream(ctx context.Context, s *rpc.Stream, severalRequests bool) error {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, originOf(s.Conn(), s.EachMetadata).metadata))
 	await(ctx, p.conn)
 	up, err := p.conn.NewStream(ctx, bidi, s.Path())
@@ -235,10 +235,12 @@ func (p *Proxy) relayStream(ctx context.Context, s *rpc.Stream) error {
 		return err
 	}
 	var sending sync.WaitGroup
-	var begun bool
 	var refused error
+	var canceled bool
 	sending.Go(func() {
-		if begun, refused = p.passRequests(s, up); refused != nil && !begun {
+		var begun bool
+		begun, refused = p.passRequests(s, up)
+		if canceled = refused != nil && !(begun && severalRequests); canceled {
 			cancel()
 		} else {
 			_ = up.CloseSend() // passAnswers receives the stream's error
@@ -248,7 +250,7 @@ func (p *Proxy) relayStream(ctx context.Context, s *rpc.Stream) error {
 	cancel()
 	s.StopRecv()
 	sending.Wait()
-	if refused != nil && (err == nil || !begun) {
+	if canceled || refused != nil && err == nil {
 		return refused
 	}
 	return err

@@ -46,6 +46,16 @@ func TestRelayStream_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
 	require.Equal(t, codes.ResourceExhausted, status.Code(s.RecvMsg(&answer)))
 }
 
+// The member ignores the half-close of such a stream, and would never end it.
+func TestRelayStream_FailsAtOnceIfAMethodWithOneRequestGetsARefusedSecond(t *testing.T) {
+	r := to(t, fakeMember(t, hangs))
+	s, err := r.conn.NewStream(r.ctx, bidi, "/v3electionpb.Election/Observe")
+	require.NoError(t, err)
+	require.NoError(t, s.SendMsg(wrapperspb.String("name")))
+	require.NoError(t, s.SendMsg(wrapperspb.Bytes(make([]byte, defaultMaxSend))))
+	require.Equal(t, codes.ResourceExhausted, status.Code(s.RecvMsg(&wrapperspb.StringValue{})))
+}
+
 func TestRelayStream_FailsAtOnceIfTheFirstRequestIsRefused(t *testing.T) {
 	_, proxy := startProxy(t, fakeMember(t, hangs), func(c *Config) { c.Namespace = "app/" })
 	s, err := (&rig{t: t}).dial(proxy).NewStream(t.Context(), bidi, rangeStreamPath)

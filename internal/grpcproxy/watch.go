@@ -260,7 +260,7 @@ func (cs *clientStream) handle(r *etcdserverpb.WatchRequest) {
 	switch r := r.GetRequestUnion().(type) {
 	case *etcdserverpb.WatchRequest_CreateRequest:
 		if id := r.CreateRequest.GetWatchId(); id != 0 && cs.isUnanswered(id) {
-			cs.awaitAnswers() // the ID becomes free if its watcher was canceled or is refused
+			cs.awaitAnswers() // the ID becomes free if its watcher was canceled or is refused; later requests wait, too
 		}
 		if r.CreateRequest != nil {
 			cs.g.create(cs, r.CreateRequest)
