@@ -375,9 +375,12 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 	}
 	log, err := upstream.ReadLog(c.FS, dir, index)
 	if err != nil { // the entries may continue after a received database
-		log, _ = upstream.ReadLog(c.FS, dir, math.MaxUint64) // without such a database, the first error is returned
+		var damage error
+		if log, damage = upstream.ReadLog(c.FS, dir, math.MaxUint64); damage != nil {
+			return nil, damage
+		}
 	}
-	if log != nil && log.Snapshot > index {
+	if log.Snapshot > index {
 		if index, err = c.openReceived(file, index, log.Snapshot); err != nil {
 			return nil, err
 		}

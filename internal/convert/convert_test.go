@@ -546,6 +546,16 @@ func TestFromUpstream_UsesAReceivedDatabase(t *testing.T) {
 		require.ErrorContains(t, convert(fs), fmt.Sprintf("the log needs one up to entry %d", index))
 
 		require.NoError(t, fs.Rename("received", fmt.Sprintf("data/member/snap/%016x.snap.db", index)))
+		opened := 0
+		fs.Inject(func(op disk.Op, path string) error {
+			if op == disk.OpOpen && strings.HasSuffix(path, ".wal") {
+				if opened++; opened == 2 {
+					return syscall.EIO
+				}
+			}
+			return nil
+		})
+		require.ErrorIs(t, convert(fs), syscall.EIO, "the gap before the received database must not hide this error")
 		require.NoError(t, convert(fs))
 		s := open(t, fs)
 		require.EqualValues(t, 2, s.View().Keys.Revision)
