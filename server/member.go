@@ -104,7 +104,7 @@ func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger
 	ctx, m.abandon = context.WithCancelCause(ctx)
 	defer m.abandon(nil)
 	if err := m.start(ctx); err != nil {
-		if why := context.Cause(ctx); why != nil && errors.Is(err, context.Canceled) {
+		if why := context.Cause(ctx); why != nil && errors.Is(err, context.Canceled) && !errors.Is(err, why) {
 			err = why
 		}
 		ended := m.Close()
