@@ -186,14 +186,7 @@ func TestNewPaced_RestsAmongSmallRecords(t *testing.T) {
 	u.Save(b)
 	b.SetApplied(store.Applied{Index: records + 1, Term: 1, Revision: records + 1})
 	require.NoError(t, b.Commit())
-	rests := 0
-	file, err := NewPaced(t.Context(), s, func() { rests++ })
-	require.NoError(t, err)
-	require.Greater(t, rests, records/200)
-	rests = 0
-	_, err = file.WriteTo(io.Discard)
-	require.NoError(t, err)
-	require.Greater(t, rests, records/200)
+	requireRests(t, s, records/200)
 }
 
 func TestNewPaced_RestsAmongLeases(t *testing.T) {
@@ -206,14 +199,20 @@ func TestNewPaced_RestsAmongLeases(t *testing.T) {
 		leases.Grant(b, id+1, 60)
 	}
 	require.NoError(t, b.Commit())
+	requireRests(t, s, n/200)
+}
+
+// requireRests requires more than n rests while a snapshot of s is planned, and again while it is written.
+func requireRests(t *testing.T, s *store.Store, n int) {
+	t.Helper()
 	rests := 0
 	file, err := NewPaced(t.Context(), s, func() { rests++ })
 	require.NoError(t, err)
-	require.Greater(t, rests, n/200)
+	require.Greater(t, rests, n)
 	rests = 0
 	_, err = file.WriteTo(io.Discard)
 	require.NoError(t, err)
-	require.Greater(t, rests, n/200)
+	require.Greater(t, rests, n)
 }
 
 func TestVerify_FindsDamage(t *testing.T) {
