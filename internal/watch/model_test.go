@@ -196,8 +196,8 @@ func TestWatchers_GetAllEvents(t *testing.T) {
 	}
 }
 
-// withoutHelpers is a test whose Helper does nothing. Each assertion calls Helper, which would take 40% of the time of the
-// model. A failed assertion still prints its callers.
+// withoutHelpers wraps a test, and ignores calls of Helper. Each assertion makes such calls, which would take 40% of the
+// time of the model. A failed assertion still prints its callers.
 type withoutHelpers struct{ *testing.T }
 
 func (withoutHelpers) Helper() {}
