@@ -114,9 +114,9 @@ func FitsDelete(v *mvcc.View, r *etcdserverpb.DeleteRangeRequest, room *mvcc.Roo
 }
 
 // Chosen returns the operations that a transaction would run in a view. A nested transaction is
-// replaced by the operations of its chosen branch.
-func Chosen(v *mvcc.View, r *etcdserverpb.TxnRequest) ([]*etcdserverpb.RequestOp, error) {
-	p, err := choose(v, r)
+// replaced by the operations of its chosen branch. wanted is as for ReadTxn.
+func Chosen(v *mvcc.View, r *etcdserverpb.TxnRequest, wanted func() error) ([]*etcdserverpb.RequestOp, error) {
+	p, err := choose(v, r, wanted)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,8 @@ func (p *path) flatten(to []*etcdserverpb.RequestOp) []*etcdserverpb.RequestOp {
 
 // AnswerBytes returns an upper bound for the bytes of the records in the answer to ops, as far as the view has their
 // keys and sizes. It stops counting when the bound exceeds most. Nested transactions are ignored; Chosen flattens them.
-func AnswerBytes(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64) (n int64) {
+// wanted is as for ReadTxn.
+func AnswerBytes(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64, wanted func() error) (n int64, err error) {
 	puts, deletes := false, false
 	for _, op := range ops {
 		q := op.GetRequestRange()
@@ -150,10 +151,13 @@ func AnswerBytes(v *mvcc.View, ops []*etcdserverpb.RequestOp, most int64) (n int
 			q = &etcdserverpb.RangeRequest{Key: del.Key, RangeEnd: del.RangeEnd}
 		}
 		if q != nil && n <= most {
+			if err := wanted(); err != nil {
+				return 0, err
+			}
 			n += v.AnswerBytes(q, most-n)
 		}
 	}
-	return n
+	return n, nil
 }
 
 // widened returns a request for the estimate of a range that follows writes of its transaction. puts means that one of them is a put.

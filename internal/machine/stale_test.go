@@ -42,10 +42,10 @@ func TestReadTxn_StaleView(t *testing.T) {
 	require.NoError(t, b.Commit())
 	_, err = ReadTxn(view, &etcdserverpb.TxnRequest{
 		Success: []*etcdserverpb.RequestOp{{Request: &etcdserverpb.RequestOp_RequestRange{RequestRange: &etcdserverpb.RangeRequest{Key: []byte("k")}}}},
-	}, 1<<20)
+	}, 1<<20, always)
 	require.ErrorIs(t, err, mvcc.ErrStale)
 	_, err = ReadTxn(view, &etcdserverpb.TxnRequest{
 		Compare: []*etcdserverpb.Compare{{Key: []byte("k"), Target: etcdserverpb.Compare_VERSION, TargetUnion: &etcdserverpb.Compare_Version{Version: 1}}},
-	}, 1<<20)
+	}, 1<<20, always)
 	require.ErrorIs(t, err, mvcc.ErrStale)
 }

@@ -35,7 +35,7 @@ type path struct {
 // transaction. All errors are found before the first change.
 func (m *Machine) txn(r *etcdserverpb.TxnRequest, room *mvcc.Room, res *Result) error {
 	now := m.keys.Now()
-	p, err := choose(now, r)
+	p, err := choose(now, r, always)
 	if err != nil {
 		return err
 	}
@@ -53,9 +53,9 @@ func (m *Machine) txn(r *etcdserverpb.TxnRequest, room *mvcc.Room, res *Result) 
 
 // ReadTxn answers a transaction with only ranges, in a view. Small ranges are read at once. The
 // others are listed in Range.Later, which the caller closes. budget limits the memory of the
-// lists, as for View.List.
-func ReadTxn(v *mvcc.View, r *etcdserverpb.TxnRequest, budget int) (*TxnResult, error) {
-	p, err := choose(v, r)
+// lists, as for View.List. ReadTxn calls wanted between long steps, and stops with its error.
+func ReadTxn(v *mvcc.View, r *etcdserverpb.TxnRequest, budget int, wanted func() error) (*TxnResult, error) {
+	p, err := choose(v, r, wanted)
 	if err != nil {
 		return nil, err
 	}
@@ -69,19 +69,26 @@ func ReadTxn(v *mvcc.View, r *etcdserverpb.TxnRequest, budget int) (*TxnResult, 
 	for i, op := range p.ops {
 		o := &res.Ops[i]
 		o.Kind, o.Revision = Range, v.Revision
-		if o.Range, err = v.Read(op.GetRequestRange(), &room, &budget); err != nil {
+		o.Range, err = v.Read(op.GetRequestRange(), &room, &budget)
+		if o.Range.Later != nil {
+			err = wanted()
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
 	return res, nil
 }
 
+// always is the argument wanted for an entry, which is applied even if its call has ended.
+func always() error { return nil }
+
 // choose evaluates the comparisons of r, and of the transactions nested in the
-// branch that it takes, in one view.
-func choose(v *mvcc.View, r *etcdserverpb.TxnRequest) (*path, error) {
+// branch that it takes, in one view. wanted is as for ReadTxn.
+func choose(v *mvcc.View, r *etcdserverpb.TxnRequest, wanted func() error) (*path, error) {
 	p := &path{succeeded: true}
 	for _, c := range r.Compare {
-		ok, err := compare(v, c)
+		ok, err := compare(v, c, wanted)
 		if err != nil {
 			return nil, err
 		}
@@ -96,7 +103,7 @@ func choose(v *mvcc.View, r *etcdserverpb.TxnRequest) (*path, error) {
 	}
 	for i, op := range p.ops {
 		if t := op.GetRequestTxn(); t != nil {
-			n, err := choose(v, t)
+			n, err := choose(v, t, wanted)
 			if err != nil {
 				return nil, err
 			}
@@ -169,10 +176,16 @@ func (m *Machine) run(p *path, room *mvcc.Room, res *TxnResult) error {
 }
 
 // compare evaluates a comparison. A comparison of a range must hold for each of its keys. An
-// empty range counts as one key that does not exist.
-func compare(v *mvcc.View, c *etcdserverpb.Compare) (bool, error) {
+// empty range counts as one key that does not exist. For a range, compare calls wanted at the first key, and before it reads a value.
+func compare(v *mvcc.View, c *etcdserverpb.Compare, wanted func() error) (bool, error) {
 	holds, none := true, true
+	var unwanted error
 	err := v.Each(c.Key, c.RangeEnd, func(s mvcc.State) (bool, error) {
+		if len(c.RangeEnd) > 0 && (none || c.Target == etcdserverpb.Compare_VALUE) {
+			if unwanted = wanted(); unwanted != nil {
+				return false, nil
+			}
+		}
 		none = false
 		var value []byte
 		if c.Target == etcdserverpb.Compare_VALUE {
@@ -187,6 +200,9 @@ func compare(v *mvcc.View, c *etcdserverpb.Compare) (bool, error) {
 	})
 	if err != nil {
 		return false, onDisk(err)
+	}
+	if unwanted != nil {
+		return false, unwanted
 	}
 	if none {
 		// A key that does not exist has no value to compare.

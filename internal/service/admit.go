@@ -82,7 +82,8 @@ func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 		if err := s.mayTxn(v, c, r); err != nil {
 			return err
 		}
-		ops, err := machine.Chosen(v.Keys, r)
+		wanted := func() error { return errIfEnded(c) }
+		ops, err := machine.Chosen(v.Keys, r, wanted)
 		if err != nil {
 			return err
 		}
@@ -92,7 +93,11 @@ func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {
 			return errs.TooManyRequests
 		}
 		const most = 8 * math.MaxInt32 // larger answers are not measured
-		if size := machine.AnswerBytes(v.Keys, ops, most); size > math.MaxInt32 {
+		size, err := machine.AnswerBytes(v.Keys, ops, most, wanted)
+		if err != nil {
+			return err
+		}
+		if size > math.MaxInt32 {
 			return tooLarge(int(size))
 		}
 		if s.overflows(v.Keys, r) {

@@ -242,13 +242,13 @@ func (s *Service) replyWhole(c *rpc.Call, m rpc.Message) {
 
 // replyLater sends a reply with the records of listings, on a worker. It calls release when they are read.
 func (s *Service) replyLater(c *rpc.Call, a *answer, listings []*mvcc.Listing, release func()) {
-	if c.Finished() {
-		release()
-		fail(c, context.DeadlineExceeded)
-		return
-	}
 	var err error
 	for _, l := range listings {
+		if c.Finished() { // each listing may walk the whole index
+			release()
+			fail(c, context.DeadlineExceeded)
+			return
+		}
 		err = errors.Join(err, l.Measure())
 	}
 	size := 0

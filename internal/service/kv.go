@@ -124,10 +124,18 @@ func keepRange(r *etcdserverpb.RangeRequest) *etcdserverpb.RangeRequest {
 // inViewFor is inView for a call that has waited for a worker. If the call has ended, it returns an error without reading.
 // Otherwise clients that time out and retry could keep all workers busy with calls that have ended.
 func (s *Service) inViewFor(c *rpc.Call, read func(*machine.View) error) error {
+	if err := errIfEnded(c); err != nil {
+		return err
+	}
+	return s.inView(read)
+}
+
+// errIfEnded returns an error if a call has ended.
+func errIfEnded(c *rpc.Call) error {
 	if c.Finished() {
 		return context.DeadlineExceeded // a call that has ended otherwise needs no answer
 	}
-	return s.inView(read)
+	return nil
 }
 
 // inView calls read with the published state. If a compaction or a snapshot makes that state
@@ -391,7 +399,7 @@ func (s *Service) answerTxn(c *rpc.Call, r *etcdserverpb.TxnRequest, turn bool) 
 		if err := s.mayTxn(view, c, r); err != nil {
 			return err
 		}
-		res, err := machine.ReadTxn(view.Keys, r, listBudget)
+		res, err := machine.ReadTxn(view.Keys, r, listBudget, func() error { return errIfEnded(c) })
 		if err != nil {
 			return err
 		}
