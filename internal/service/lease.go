@@ -134,13 +134,7 @@ func (s *Service) leaseTimeToLive(ctx context.Context, stream *rpc.Stream) error
 			return toStatus(err)
 		}
 	}
-	res, err := s.lessor.TimeToLive(ctx, r.ID, r.Keys)
-	if err == nil && r.Keys {
-		// The leader may have newer keys of the lease, and newer permissions for them.
-		if err = s.proposer.CatchUp(ctx); err == nil {
-			err = s.mayRead(ctx, who, res.Keys)
-		}
-	}
+	res, err := s.timeToLive(ctx, who, &r)
 	switch {
 	case errors.Is(err, errs.LeaseNotFound):
 		res = &etcdserverpb.LeaseTimeToLiveResponse{ID: r.ID, TTL: -1}
@@ -149,6 +143,24 @@ func (s *Service) leaseTimeToLive(ctx context.Context, stream *rpc.Stream) error
 	}
 	res.Header = s.protoHeader(s.c.Machine.View().Keys.Revision)
 	return stream.Send(res)
+}
+
+// timeToLive returns the leader's answer, if the caller may read its keys.
+func (s *Service) timeToLive(ctx context.Context, who access.Credential, r *etcdserverpb.LeaseTimeToLiveRequest) (*etcdserverpb.LeaseTimeToLiveResponse, error) {
+	if r.Keys && s.c.Machine.View().Leases.CountKeys(r.ID, shortScan+1) > shortScan {
+		if err := s.keyScans.enter(ctx); err != nil {
+			return nil, err
+		}
+		defer s.keyScans.leave()
+	}
+	res, err := s.lessor.TimeToLive(ctx, r.ID, r.Keys)
+	if err == nil && r.Keys {
+		// The leader may have newer keys of the lease, and newer permissions for them.
+		if err = s.proposer.CatchUp(ctx); err == nil {
+			err = s.mayRead(ctx, who, res.Keys)
+		}
+	}
+	return res, err
 }
 
 // mayRead returns the reason why the caller may not read all of keys, or nil.
@@ -184,18 +196,33 @@ func (s *Service) leaseLeases(ctx context.Context, stream *rpc.Stream) error {
 			return toStatus(err)
 		}
 	}
+	res, err := s.listLeases(ctx, who)
+	if err != nil {
+		return toStatus(err)
+	}
+	return stream.Send(res)
+}
+
+// listLeases returns the response of LeaseLeases.
+func (s *Service) listLeases(ctx context.Context, who access.Credential) (encoded, error) {
+	if s.c.Machine.View().Leases.Len() > shortScan {
+		if err := s.listScans.enter(ctx); err != nil {
+			return nil, err
+		}
+		defer s.listScans.leave()
+	}
 	view := s.c.Machine.View()
 	by, err := s.access.Permissions(view, who)
 	if err == nil {
 		err = by.Auth.CheckUser(by.Subject)
 	}
 	if err != nil {
-		return toStatus(err)
+		return nil, err
 	}
 	ids := s.lessor.ByExpiry(view.Leases)
 	for _, id := range ids {
 		if err := by.Lease(auth.Read, id); err != nil {
-			return toStatus(err)
+			return nil, err
 		}
 	}
 	h := s.header(view.Keys.Revision)
@@ -205,5 +232,5 @@ func (s *Service) leaseLeases(ctx context.Context, stream *rpc.Stream) error {
 		b = protowire.AppendVarint(b, uint64(pbwire.SizeUint(1, uint64(id))))
 		b = pbwire.AppendUint(b, 1, uint64(id))
 	}
-	return stream.Send(encoded(b))
+	return b, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"runtime"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -33,24 +32,6 @@ type localKV struct {
 func (s *Service) newLocalKV(stream *rpc.Stream) localKV {
 	return localKV{s, s.access.LastingCredentialOf(stream)}
 }
-
-// localScans limits the long reads that locks and elections make at once. Each call reads all keys of its name, so
-// thousands of calls for one name would take all processors. The channel has one element for each running read.
-type localScans chan struct{}
-
-func newLocalScans() localScans { return make(localScans, max(1, runtime.GOMAXPROCS(0)/2)) }
-
-// enter blocks until a read may begin, or until ctx ends. Unless it fails, the caller must call leave.
-func (l localScans) enter(ctx context.Context) error {
-	select {
-	case l <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (l localScans) leave() { <-l }
 
 // Range implements recipe.KV.
 func (k localKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {

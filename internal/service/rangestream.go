@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -41,7 +42,26 @@ func (s *Service) rangeStream(ctx context.Context, stream *rpc.Stream) error {
 		}
 	}
 	s.counts.otherRanges.Add(1)
-	return toStatus(s.inView(func(view *machine.View) error {
+	for {
+		l, revision, err := s.listForStream(ctx, who, r)
+		if err == nil {
+			err = s.sendParts(ctx, stream, l, revision, r)
+		}
+		if !outdated(err) {
+			return toStatus(err)
+		}
+	}
+}
+
+// listForStream returns the pinned listing of a RangeStream, and the revision of its view.
+func (s *Service) listForStream(ctx context.Context, who access.Credential, r *etcdserverpb.RangeRequest) (l *mvcc.Listing, revision int64, err error) {
+	if isLongScan(s.c.Machine.View().Keys, r) {
+		if err := s.listScans.enter(ctx); err != nil {
+			return nil, 0, err
+		}
+		defer s.listScans.leave()
+	}
+	err = s.inView(func(view *machine.View) error {
 		by, err := s.access.Permissions(view, who)
 		if err == nil {
 			err = by.Range(r)
@@ -49,8 +69,25 @@ func (s *Service) rangeStream(ctx context.Context, stream *rpc.Stream) error {
 		if err != nil {
 			return err
 		}
-		return s.sendParts(ctx, stream, view.Keys, r)
-	}))
+		revision = view.Keys.Revision
+		if l, err = view.Keys.List(r, listBudget); err != nil || r.CountOnly {
+			return err
+		}
+		if err = l.Pin(l.Size > wholeReply); err != nil {
+			l.Close()
+		}
+		return err
+	})
+	return l, revision, err
+}
+
+// isLongScan reports whether the listing of a range visits many keys, or loads many bytes to sort them.
+func isLongScan(v *mvcc.View, r *etcdserverpb.RangeRequest) bool {
+	room := mvcc.Room{Bytes: math.MaxInt64, Visits: shortScan}
+	if r.SortTarget == etcdserverpb.RangeRequest_VALUE {
+		room.Bytes = wholeReply
+	}
+	return !v.Fits(r, &room)
 }
 
 func checkRangeStream(r *etcdserverpb.RangeRequest) error {
@@ -71,26 +108,17 @@ func checkRangeStream(r *etcdserverpb.RangeRequest) error {
 // errStreamReplaced ends a stream if a snapshot has replaced the state after a part was sent.
 var errStreamReplaced = status.Error(codes.Unavailable, "etcdserver: the member has installed a snapshot and cannot continue this stream; repeat the request")
 
-// sendParts sends a listing. If it returns an error for which outdated reports true, nothing was
+// sendParts sends a listing, and closes it. If it returns an error for which outdated reports true, nothing was
 // sent, and the caller may retry.
-func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.View, r *etcdserverpb.RangeRequest) error {
-	l, err := view.List(r, listBudget)
-	if err != nil {
-		return err
-	}
+func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, l *mvcc.Listing, revision int64, r *etcdserverpb.RangeRequest) error {
 	defer l.Close()
-	if !r.CountOnly {
-		if err := l.Pin(l.Size > wholeReply); err != nil {
-			return err
-		}
-	}
 	w := newWatchdog(stream.Reset, longestListing)
 	defer w.stop()
 	l.InTurn(ctx.Done(), w.moved)
 	var part []byte // the fields of a RangeResponse
 	keys, want, begun := 0, firstPart, false
 	if !r.CountOnly {
-		err = l.Each(func(record []byte) error {
+		err := l.Each(func(record []byte) error {
 			if keys == want || len(part) > 2*s.c.MaxRequestBytes { // large values may follow many small ones
 				begun = true
 				if err := stream.Send(&partReply{fields: part}); err != nil {
@@ -112,7 +140,7 @@ func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, view *mvcc.
 			return err
 		}
 	}
-	h := s.header(view.Revision)
+	h := s.header(revision)
 	return stream.Send(&partReply{header: h.AppendTo(nil), fields: appendRange(part, &mvcc.Result{Count: l.Count, More: l.More})})
 }
 

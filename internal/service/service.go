@@ -123,7 +123,10 @@ type Service struct {
 	snapshots               chan struct{} // has one element for each snapshot that is being sent
 	hashes                  chan struct{} // has one element for each hash that is being computed for a client
 	hashCalls               atomic.Int64  // calls that compute a hash, or wait for their turn
-	localScans              localScans
+	// Each kind of long reads has its own limit, so that it does not wait for the others.
+	localScans scans // of locks and elections; each call reads all keys of its name
+	listScans  scans // of RangeStream and LeaseLeases
+	keyScans   scans // of LeaseTimeToLive, which may wait for the leader meanwhile
 
 	waits sync.WaitGroup // the goroutines that Close waits for, except for those of workers and watches
 	stop  chan struct{}
@@ -140,7 +143,8 @@ func New(c Config) *Service {
 	if c.MaxRevisionBytes == 0 {
 		c.MaxRevisionBytes = maxRevisionBytes
 	}
-	s := &Service{c: c, counts: newCounts(), localScans: newLocalScans(), stop: make(chan struct{}), drain: make(chan struct{})}
+	s := &Service{c: c, counts: newCounts(), stop: make(chan struct{}), drain: make(chan struct{})}
+	s.localScans, s.listScans, s.keyScans = newScans(), newScans(), newScans()
 	s.snapshots, s.hashes = make(chan struct{}, maxSnapshots), make(chan struct{}, maxHashes)
 	s.proposer = proposer.New(proposer.Config{Replica: c.Replica, View: c.Machine.View, FirstID: c.FirstID, RequestTimeout: c.RequestTimeout, Stop: s.stop})
 	s.lessor = lessor.New(lessor.Config{
