@@ -31,8 +31,9 @@ type Limits struct {
 	// with ENHANCE_YOUR_CALM. The defaults are 10,000 and 1,000.
 	ControlBurst, ControlRate int
 	// ResetBurst and ResetRate limit streams that the client cancels within youngCall of their
-	// beginning and without an answer (rapid reset): one token each, and one back for each
-	// handled call or stream message. The defaults are 1,000 and 200.
+	// beginning, before any message (rapid reset). Only methods with a StreamHandler count, because their
+	// HEADERS frame starts a goroutine. Each reset takes a token, and each handled call or stream
+	// message returns one. The defaults are 1,000 and 200.
 	ResetBurst, ResetRate int
 	// ControlBytes limits the control frames (PING acknowledgements, WINDOW_UPDATE) that wait for
 	// a client that sends but does not read. The default is 64 KiB.

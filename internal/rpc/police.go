@@ -55,15 +55,19 @@ func (c *Conn) floodLocked() error {
 	return c.flood()
 }
 
-// youngCall is the age up to which a call that is cancelled without an answer counts as a rapid
-// reset. Clients cancel older ones in large numbers: watches that end with one context, or
-// calls with one deadline.
+// youngCall is the age up to which a cancelled stream may count as a rapid reset. Clients cancel
+// older ones in large numbers: streams that end with one context, or with one deadline.
 const youngCall = time.Second
 
-// rapidLocked reports whether the client's reset of a call counts against ResetBurst. A call does
+// rapidLocked reports whether the client's reset of a call counts against ResetBurst. It counts if
+// the call has started a StreamHandler without sending a message. Other resets add no work to that of
+// the client's requests, and a busy client or a proxy sends thousands of them at once. A call does
 // not count if the time left until its deadline is at most an eighth of its age: it would end soon
 // anyway.
 func (c *Conn) rapidLocked(call *Call) bool {
+	if call.m == nil || call.m.Stream == nil || call.received {
+		return false
+	}
 	now := c.s.now()
 	age := now - call.began
 	switch {
