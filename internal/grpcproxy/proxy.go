@@ -169,8 +169,8 @@ func (p *Proxy) close() error {
 	defer cancel()
 	err := p.server.Shutdown(ctx)
 	p.cancel()
+	p.express.Close() // its goroutines may start tasks
 	p.tasks.Wait()
-	p.express.Close()
 	if closeErr := p.conn.Close(); err == nil {
 		err = closeErr
 	}

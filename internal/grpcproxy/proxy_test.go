@@ -340,11 +340,11 @@ func TestWeb(t *testing.T) {
 }
 
 // fakeMember answers all calls with handle.
-func fakeMember(t *testing.T, handle func(grpc.ServerStream) error) string {
+func fakeMember(t *testing.T, handle func(grpc.ServerStream) error, options ...grpc.ServerOption) string {
 	t.Helper()
 	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
-	s := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error { return handle(stream) }))
+	s := grpc.NewServer(append(options, grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error { return handle(stream) }))...)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -134,40 +133,57 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 // when there is room. A range that has ended is only canceled: no limit would count its answer. Other calls cannot be
 // retried, and their answers are seldom large.
 func (one *passing) ReserveReply(size int) bool {
-	if one.call.Path() != rangePath || !one.call.Finished() && one.call.ReserveReply(size, func() { go one.again() }) {
+	if one.call.Path() != rangePath || !one.call.Finished() && one.call.ReserveReply(size, func() { one.p.tasks.Go(one.again) }) {
 		return true
 	}
 	one.p.held.Add(-one.held)
 	return false
 }
 
-// again repeats a range when there is room for its answer, or a call that a member has refused.
+// again repeats a range when there is room for its answer, or a call that a member has refused. If p.express
+// cannot accept the call, it takes the connection of ask.
 func (one *passing) again() {
+	p, c := one.p, one.call
 	if one.send(one.request) {
-		one.p.express.Flush()
-	} else {
-		one.call.Fail(codes.Unavailable, "there is no connection available")
-		one.call.Flush()
+		p.express.Flush()
+		return
 	}
+	p.answerLater(c, one.held, func() (raw, error) {
+		answer, err := p.forward(c.Context(), p.originOfCall(c).metadata, c.Path(), one.request)
+		if err == nil && one.keep != nil {
+			one.keep(answer)
+		}
+		return answer, err
+	})
 }
 
 // ask passes a call on to a member, and the answer to the client. If the function finish is set, it is called with
 // the answer, and the client gets what it returns.
 func (p *Proxy) ask(c *rpc.Call, finish func(ctx context.Context, answer raw) (raw, error)) {
 	held := int64(c.RetainedBytes())
+	c.KeepPayload()
+	from := p.originOfCall(c)
+	p.answerLater(c, held, func() (raw, error) {
+		answer, err := p.invoke(c.Context(), from.metadata, c.Path(), c.Payload())
+		if err == nil && finish != nil {
+			return finish(c.Context(), answer)
+		}
+		return answer, err
+	})
+}
+
+// answerLater answers a kept call with the result of get, which runs on a new goroutine. Until then, the call counts
+// with held bytes against maxHeld.
+func (p *Proxy) answerLater(c *rpc.Call, held int64, get func() (raw, error)) {
 	if p.held.Add(held) > maxHeld {
 		p.held.Add(-held)
 		c.Fail(errs.Status(errs.TooManyRequests))
+		c.Flush()
 		return
 	}
-	c.KeepPayload()
-	from := p.originOfCall(c)
 	p.tasks.Go(func() {
 		defer p.held.Add(-held)
-		answer, err := p.invoke(c.Context(), from.metadata, c.Path(), c.Payload())
-		if err == nil && finish != nil {
-			answer, err = finish(c.Context(), answer)
-		}
+		answer, err := get()
 		if err != nil {
 			c.FailStatus(status.Convert(err))
 		} else {
@@ -183,8 +199,12 @@ func (p *Proxy) invoke(ctx context.Context, md metadata.MD, path string, request
 	if err != nil {
 		return nil, err
 	}
+	return p.forward(ctx, md, path, request)
+}
+
+// forward is like invoke, for a request that already has the namespace.
+func (p *Proxy) forward(ctx context.Context, md metadata.MD, path string, request []byte) (answer raw, err error) {
 	await(ctx, p.conn)
-	var answer raw
 	ctx = metadata.NewOutgoingContext(ctx, md)
 	seen := p.seen.Load()
 	switch {

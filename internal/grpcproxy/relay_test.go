@@ -3,6 +3,7 @@ package grpcproxy
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/api/mvccpb"
 )
 
 func TestMaxRecvBytes_LimitsRanges(t *testing.T) {
@@ -94,4 +96,86 @@ func TestRelay_CancelsTheLargeAnswerOfAnAbandonedRange(t *testing.T) {
 		t.Fatal("the proxy has accepted the answer")
 	}
 	require.Zero(t, r.p.held.Load())
+}
+
+// listRig is a proxy with a namespace, before a member that allows two calls on each connection. The member answers
+// a range with its key and a large value.
+type listRig struct {
+	*rig
+	gates chan context.Context // the next call at the member waits until this context ends
+}
+
+// newListRig returns when Proxy.express is connected.
+func newListRig(t *testing.T) *listRig {
+	r := &listRig{gates: make(chan context.Context, 1)}
+	var connected atomic.Bool
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	r.rig = &rig{t: t, ctx: ctx, member: fakeMember(t, func(s grpc.ServerStream) error {
+		select {
+		case gate := <-r.gates:
+			<-gate.Done()
+		default:
+		}
+		if path, _ := grpc.MethodFromServerStream(s); path == rangePath {
+			var request etcdserverpb.RangeRequest
+			if err := s.RecvMsg(&request); err != nil {
+				return err
+			}
+			return s.SendMsg(&etcdserverpb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Key: request.Key, Value: make([]byte, 2<<20)}}})
+		}
+		connected.Store(len(metadata.ValueFromIncomingContext(s.Context(), "user-agent")) == 0) // only ask sends one
+		return s.SendMsg(&etcdserverpb.DeleteRangeResponse{})
+	}, grpc.MaxConcurrentStreams(2))}
+	r.p, r.proxy = startProxy(t, r.member, func(c *Config) { c.Namespace = "app/" })
+	r.conn = r.dial(r.proxy)
+	for !connected.Load() {
+		r.smallCall()
+	}
+	return r
+}
+
+func (r *listRig) smallCall() {
+	r.t.Helper()
+	require.NoError(r.t, r.conn.Invoke(r.ctx, deletePath, &etcdserverpb.DeleteRangeRequest{}, &etcdserverpb.DeleteRangeResponse{}))
+}
+
+// begin sends a request for the key "k", and waits until the member has it. The member answers after release.
+func (r *listRig) begin(conn *grpc.ClientConn, path string) (s grpc.ClientStream, release func()) {
+	r.t.Helper()
+	gate, release := context.WithCancel(r.ctx)
+	r.gates <- gate
+	s, err := conn.NewStream(r.ctx, unary, path)
+	require.NoError(r.t, err)
+	require.NoError(r.t, s.SendMsg(&etcdserverpb.RangeRequest{Key: []byte("k")}))
+	require.Eventually(r.t, func() bool { return len(r.gates) == 0 }, time.Minute, time.Millisecond)
+	return s, release
+}
+
+// answer calls release, and waits until the proxy has received or canceled the answer.
+func (r *listRig) answer(release func()) {
+	r.t.Helper()
+	before := r.p.held.Load()
+	release()
+	require.Eventually(r.t, func() bool { return r.p.held.Load() < before }, time.Minute, time.Millisecond)
+}
+
+func (r *listRig) wantList(s grpc.ClientStream) {
+	r.t.Helper()
+	var res etcdserverpb.RangeResponse
+	require.NoError(r.t, s.RecvMsg(&res))
+	require.Equal(r.t, "k", string(res.Kvs[0].Key))
+}
+
+func TestRelay_RepeatsARangeIfTheConnectionForSmallCallsIsFull(t *testing.T) {
+	r := newListRig(t)
+	slow := r.dial(r.proxy, grpc.WithStaticStreamWindowSize(64<<10))
+	unread, first := r.begin(slow, rangePath)
+	waiting, second := r.begin(slow, rangePath)
+	r.answer(first)
+	r.answer(second) // the client's connection has no room for it
+	r.begin(r.conn, putPath)
+	r.begin(r.conn, putPath)
+	r.wantList(unread)
+	r.wantList(waiting)
 }

@@ -65,9 +65,9 @@ func startMember(t testing.TB, change ...func(*server.Config)) string {
 	return m.ClientAddresses()[0].String()
 }
 
-func (r *rig) dial(address string) *grpc.ClientConn {
+func (r *rig) dial(address string, options ...grpc.DialOption) *grpc.ClientConn {
 	r.t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	require.NoError(r.t, err)
 	r.t.Cleanup(func() { conn.Close() })
 	return conn
