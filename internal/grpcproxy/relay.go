@@ -118,7 +118,26 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 	}
 	p.detectRestore(one.call.Path(), answer, revision, one.seen)
 	p.sawRevision(revision)
-	out, err := p.outward(one.call.Path(), answer)
+	if len(answer) <= largeAnswer {
+		one.reply(b, answer)
+		return
+	}
+	p.tasks.Go(func() {
+		var own rpc.Batch
+		defer own.Flush()
+		p.recoding.Lock()
+		defer p.recoding.Unlock()
+		one.reply(&own, answer)
+	})
+}
+
+// largeAnswer is the size above which an answer is encoded for the client on another goroutine, so that the connection
+// to the member can deliver other answers meanwhile.
+const largeAnswer = 1 << 20
+
+// reply passes a member's answer to the client.
+func (one *passing) reply(b *rpc.Batch, answer raw) {
+	out, err := one.p.outward(one.call.Path(), answer)
 	if err != nil {
 		b.FailStatus(one.call, status.Convert(err))
 		return

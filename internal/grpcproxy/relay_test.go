@@ -179,3 +179,18 @@ func TestRelay_RepeatsARangeIfTheConnectionForSmallCallsIsFull(t *testing.T) {
 	r.wantList(unread)
 	r.wantList(waiting)
 }
+
+func TestRelay_LargeAnswerDelaysNoOtherCall(t *testing.T) {
+	r := newListRig(t)
+	list, release := r.begin(r.dial(r.proxy), rangePath)
+	func() {
+		r.p.recoding.Lock() // the encoding takes long
+		defer r.p.recoding.Unlock()
+		r.answer(release)
+		r.smallCall()
+		for _, m := range r.p.server.Stats().Methods {
+			require.False(t, m.Path == rangePath && m.SentMsgs > 0, "the large answer was encoded before the small one")
+		}
+	}()
+	r.wantList(list)
+}
