@@ -1,7 +1,10 @@
 package ctl
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
+	"io"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
@@ -117,6 +120,46 @@ type jsonHash struct {
 	Hash            uint32      `json:"hash,omitempty"`
 	CompactRevision int64       `json:"compact_revision,omitempty"`
 	HashRevision    int64       `json:"hash_revision,omitempty"`
+}
+
+// writeJSON writes v as a line of JSON. The pairs of a get or a del are encoded one at a time, because the text of a whole list
+// would take several times the memory of the answer.
+func writeJSON(w io.Writer, v any) error {
+	var pairs []*jsonPair
+	placeholder := []*jsonPair{{}}
+	switch r := v.(type) {
+	case jsonGet:
+		if pairs = r.Kvs; len(pairs) > 0 {
+			r.Kvs = placeholder
+			v = r
+		}
+	case jsonDelete:
+		if pairs = r.PrevKvs; len(pairs) > 0 {
+			r.PrevKvs = placeholder
+			v = r
+		}
+	}
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	if len(pairs) > 0 {
+		at := bytes.Index(text, []byte("[{}]")) // the other fields have no lists and no strings
+		before := text[:at+len("[")]
+		for _, pair := range pairs {
+			one, err := json.Marshal(pair)
+			if err == nil {
+				_, err = fmt.Fprintf(w, "%s%s", before, one)
+			}
+			if err != nil {
+				return err
+			}
+			before = []byte(",")
+		}
+		text = text[at+len("[{}"):]
+	}
+	_, err = fmt.Fprintf(w, "%s\n", text)
+	return err
 }
 
 // number returns an ID, or nil for 0, which is left out.

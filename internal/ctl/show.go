@@ -2,7 +2,6 @@ package ctl
 
 import (
 	"bufio"
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -55,13 +54,7 @@ func (s shown) writer(format string) func(io.Writer) error {
 	case format == "table" && s.table != nil:
 		return func(w io.Writer) error { s.table().Write(w); return nil }
 	case format == "json" && s.json != nil:
-		return func(w io.Writer) error {
-			text, err := json.Marshal(s.json())
-			if err == nil {
-				_, err = fmt.Fprintf(w, "%s\n", text)
-			}
-			return err
-		}
+		return func(w io.Writer) error { return writeJSON(w, s.json()) }
 	case format == "protobuf" && s.proto != nil:
 		return func(w io.Writer) error {
 			message, err := proto.Marshal(s.proto)
