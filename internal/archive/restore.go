@@ -14,6 +14,7 @@ import (
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/mvcc"
+	"etcd.alt/internal/space/free"
 	"etcd.alt/internal/store"
 )
 
@@ -109,13 +110,20 @@ func (e *RangeError) Error() string {
 }
 
 // Restore writes the state of a moment as a snapshot file. It uses scratch as a temporary directory,
-// which must not exist yet and is deleted afterwards.
+// which must not exist yet and is deleted afterwards. The file must have room on the disk of scratch.
 func Restore(fs vfs.FS, dir string, to Moment, scratch string, out io.Writer) (Restored, error) {
 	return Replay(fs, dir, to, scratch, func(s *store.Store, _ *machine.View) error {
-		file, err := backup.New(s)
-		if err == nil {
-			_, err = file.WriteTo(out)
+		if err := s.Flush(); err != nil { // records in memory need room, too
+			return err
 		}
+		file, err := backup.New(s)
+		if err != nil {
+			return err
+		}
+		if err := free.Require(scratch, file.Bytes()); err != nil {
+			return fmt.Errorf("write a snapshot file beside the replayed state: %w", err)
+		}
+		_, err = file.WriteTo(out)
 		return err
 	})
 }
@@ -141,7 +149,7 @@ func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.St
 	if err != nil {
 		return r, err
 	}
-	p := replay{fs: fs, dir: dir, to: to, store: s, base: bases[at], isFirst: at == 0, nextBase: math.MaxUint64, last: bases[at].made, known: bases[at].made}
+	p := replay{fs: fs, dir: dir, scratch: scratch, to: to, store: s, base: bases[at], isFirst: at == 0, nextBase: math.MaxUint64, last: bases[at].made, known: bases[at].made}
 	if at+1 < len(bases) {
 		p.nextBase = bases[at+1].index
 	}
@@ -163,6 +171,7 @@ func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.St
 type replay struct {
 	fs       vfs.FS
 	dir      string
+	scratch  string // the directory of store
 	to       Moment
 	base     base
 	isFirst  bool   // base is the oldest one
@@ -235,6 +244,9 @@ func (p *replay) begin(settings Settings) error {
 		return fmt.Errorf("%w: if you move the file away, the restore begins with an earlier one", err)
 	} else if err != nil {
 		return err
+	}
+	if err := file.RequireRoom(p.scratch); err != nil {
+		return errors.Join(err, file.Close())
 	}
 	a, err := file.Convert(context.Background(), p.store, nil)
 	if err = errors.Join(err, file.Close()); err != nil {

@@ -18,6 +18,7 @@ import (
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/mvcc"
+	"etcd.alt/internal/space/free"
 	"etcd.alt/internal/store"
 )
 
@@ -38,6 +39,23 @@ var errNoKeys = errors.New("the file has no bucket \"key\": it is not a snapshot
 // batchBytes is the size at which a batch is committed. The storage engine reuses the memory of small
 // batches.
 const batchBytes = 512 << 10
+
+// RequireRoom returns an error if it is certain that a store with the state of the file does not fit into dir. Only the records
+// count, which a store does not compress. The file may be far larger, because it has free pages.
+func (f *File) RequireRoom(dir string) error {
+	if free.Require(dir, f.Bytes()) == nil {
+		return nil
+	}
+	var records int64
+	_, err := f.db.ForEach(keyBucket, func(_, value []byte) error {
+		records += int64(len(value))
+		return nil
+	})
+	if err != nil {
+		return f.wrap(err)
+	}
+	return free.Require(dir, records)
+}
 
 // Restore writes the state of a snapshot into an empty store, as the first state of a new
 // cluster.

@@ -263,6 +263,9 @@ func (c *conversion) convert(ctx context.Context) (err error) {
 		return err
 	}
 	defer file.Close()
+	if err := file.RequireRoom(c.Path); err != nil {
+		return err
+	}
 	enabled, err := file.AuthEnabled()
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/space"
+	"etcd.alt/internal/space/free"
 	"etcd.alt/internal/upstream"
 	"etcd.alt/internal/wal"
 )
@@ -110,6 +111,9 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	}
 	file, err := backup.NewFor(context.Background(), d.Store(), target)
 	if err != nil {
+		return err
+	}
+	if err := free.Require(c.Path, file.Bytes()); err != nil {
 		return err
 	}
 	if err := c.writeFile(c.FS.PathJoin(snap, "db"), file.WriteDatabase); err != nil {

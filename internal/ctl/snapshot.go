@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"etcd.alt/client"
+	"etcd.alt/internal/space/free"
 )
 
 func (t *tool) snapshotCommand() *cobra.Command {
@@ -121,6 +122,9 @@ const reachPause = 100 * time.Millisecond
 func (t *tool) writeWhole(path string, s io.Reader, size int64) (err error) {
 	part := path + ".part"
 	if err := os.Remove(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := free.Require(filepath.Dir(path), size); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

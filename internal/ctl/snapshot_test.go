@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/test/member"
+	"etcd.alt/test/smalldisk"
 )
 
 // A backup has no time limit, but it must not wait for a member that is gone.
@@ -79,4 +81,17 @@ func TestSnapshotSave_TwiceToTheSameFile(t *testing.T) {
 	names, err := os.ReadDir(filepath.Dir(path))
 	require.NoError(t, err)
 	require.Len(t, names, 1)
+}
+
+func TestSnapshotSave_RefusesAFileThatCannotFit(t *testing.T) {
+	smalldisk.Run(t, 1, func(t *testing.T, disk string) {
+		run := &tool{stdout: io.Discard, stderr: io.Discard}
+		path := filepath.Join(disk, "backup.db")
+		save := func(size int64) error { return run.writeWhole(path, bytes.NewReader(make([]byte, size)), size) }
+		require.EqualError(t, save(1<<20+1), "not enough disk space in "+disk+": at least 1048577 bytes are needed, and 1048576 are free")
+		require.NoFileExists(t, path+".part")
+		// The file of a killed backup is deleted first.
+		require.NoError(t, os.WriteFile(path+".part", make([]byte, 1<<20), 0o600))
+		require.NoError(t, save(1<<20))
+	})
 }

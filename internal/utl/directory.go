@@ -31,3 +31,16 @@ func clean(dir string) error {
 	}
 	return err
 }
+
+// absent returns those of dirs and their parents that do not exist. Each directory comes before its parent.
+func absent(dirs ...string) (paths []string) {
+	for _, dir := range dirs {
+		for dir = filepath.Clean(dir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+			if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+				break
+			}
+			paths = append(paths, dir)
+		}
+	}
+	return paths
+}

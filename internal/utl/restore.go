@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
@@ -131,7 +133,7 @@ func (t *tool) logRestore(path string, r *restore, fill func(*store.Store) (stor
 	return nil
 }
 
-// fill checks the hash of a snapshot file, and writes its state into s.
+// fill checks the hash of a snapshot file and the free space, and writes the state of the file into s.
 func (t *tool) fill(r *restore, s *store.Store, file *backup.File) (store.Applied, error) {
 	if !r.skipHash {
 		if err := file.Verify(); errors.Is(err, backup.ErrNoHash) {
@@ -139,6 +141,9 @@ func (t *tool) fill(r *restore, s *store.Store, file *backup.File) (store.Applie
 		} else if err != nil {
 			return store.Applied{}, err
 		}
+	}
+	if err := file.RequireRoom(r.dataDir); err != nil {
+		return store.Applied{}, err
 	}
 	if err := t.warnOfAlarms(file); err != nil {
 		return store.Applied{}, err
@@ -169,12 +174,13 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 	if err != nil {
 		return err
 	}
-	_, err = os.Lstat(r.dataDir)
-	existed, empty := err == nil, false
+	made := absent(r.dataDir, r.walDir)
+	var begun, empty bool
 	d, err := datadir.Open(datadir.Options{
 		FS: vfs.Default, Path: r.dataDir, Log: r.walDir,
 		WAL: wal.Options{Salt: rand.Uint64()},
 		Begin: func() (datadir.Beginning, error) {
+			begun = true // the data directory has no store
 			return datadir.Beginning{Self: self.ID, Members: r.options.Members, Fill: func(s *store.Store) (store.Applied, error) {
 				empty = true // the bootstrap has found no data in either directory
 				return fill(s)
@@ -188,9 +194,14 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 	case !empty && err == nil:
 		return fmt.Errorf("--data-dir %q is not empty any more: another process has made data there", r.dataDir)
 	case empty && err != nil:
-		if err = errors.Join(err, clean(r.dataDir), clean(r.walDir)); !existed {
-			err = errors.Join(err, os.Remove(r.dataDir))
-		}
+		err = errors.Join(err, clean(r.dataDir), clean(r.walDir))
+	case begun && err != nil && strings.Contains(err.Error(), syscall.ENOSPC.Error()): // the engine may keep only the text
+		err = errors.Join(err, clean(r.dataDir)) // no store was opened, so no log was written
+	default:
+		return err
+	}
+	for _, dir := range made {
+		_ = os.Remove(dir) // it may be gone, or have files of another process
 	}
 	return err
 }
