@@ -24,7 +24,8 @@ type Limits struct {
 	// default is 64 KiB, much more than a token needs.
 	HeaderListBytes int
 	// ControlBurst and ControlRate limit frames without payload: SETTINGS, PING, PRIORITY,
-	// WINDOW_UPDATE, empty DATA, CONTINUATION, unknown types, frames for closed streams. Each
+	// WINDOW_UPDATE, empty DATA, CONTINUATION, unknown types, frames for closed streams, and
+	// rapid resets of inline calls before their request. Each
 	// takes a token from a bucket of ControlBurst that gains ControlRate per second. Every
 	// handled call or stream message returns two, and sent DATA allows some PING and
 	// WINDOW_UPDATE frames for free, so only a flood empties the bucket. The connection then ends

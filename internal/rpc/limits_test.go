@@ -81,6 +81,11 @@ var attacks = map[string]func(t *testing.T){
 			"empty data":    func(p *rawPeer) { p.fr.WriteData(1, false, nil) },
 			"unknown":       func(p *rawPeer) { p.fr.WriteRawFrame(99, 0, 0, nil) },
 			"closed stream": func(p *rawPeer) { p.fr.WriteData(3, false, []byte("x")) },
+			"reset before the request": func(p *rawPeer) {
+				p.bad += 2
+				p.headers(3+p.bad, "Echo", false)
+				p.fr.WriteRSTStream(3+p.bad, http2.ErrCodeCancel)
+			},
 			"bad streams": func(p *rawPeer) {
 				p.bad += 2
 				p.fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 3 + p.bad, EndHeaders: true})

@@ -59,15 +59,23 @@ func (c *Conn) floodLocked() error {
 // older ones in large numbers: streams that end with one context, or with one deadline.
 const youngCall = time.Second
 
-// rapidLocked reports whether the client's reset of a call counts against ResetBurst. It counts if
-// the call has started a StreamHandler without sending a message. Other resets add no work to that of
-// the client's requests, and a busy client or a proxy sends thousands of them at once. A call does
-// not count if the time left until its deadline is at most an eighth of its age: it would end soon
-// anyway.
-func (c *Conn) rapidLocked(call *Call) bool {
-	if call.m == nil || call.m.Stream == nil || call.received {
-		return false
+// chargeResetLocked charges a token for the client's reset of a call, and returns an error if none is left. A reset
+// after a request is free, because a busy client or a proxy sends thousands of them at once.
+func (c *Conn) chargeResetLocked(call *Call) error {
+	switch {
+	case call.m == nil, call.begun, call.received, !c.rapidLocked(call):
+		return nil
+	case call.m.Stream == nil: // the call has started no goroutine
+		return c.flood()
+	case !c.resets.take(c.s):
+		return calmDown("too_many_resets")
 	}
+	return nil
+}
+
+// rapidLocked reports whether a call is young and unanswered. A call does not count if the time left
+// until its deadline is at most an eighth of its age: it would end soon anyway.
+func (c *Conn) rapidLocked(call *Call) bool {
 	now := c.s.now()
 	age := now - call.began
 	switch {

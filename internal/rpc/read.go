@@ -254,8 +254,8 @@ func (c *Conn) onReset(f *http2.RSTStreamFrame) error {
 	if call == nil {
 		return nil // it has already ended
 	}
-	if c.rapidLocked(call) && !c.resets.take(c.s) {
-		return calmDown("too_many_resets")
+	if err := c.chargeResetLocked(call); err != nil {
+		return err
 	}
 	c.loseLocked(call)
 	return nil

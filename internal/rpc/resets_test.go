@@ -51,9 +51,8 @@ func TestResets_AnsweredStreamsDoNotCount(t *testing.T) {
 
 func TestResets_WaitingCallsDoNotCount(t *testing.T) {
 	for name, open := range map[string]func(p *rawPeer, id uint32){
-		"stream with a request":    func(p *rawPeer, id uint32) { p.call(id, "Wait", "x") },
-		"inline with a request":    func(p *rawPeer, id uint32) { p.call(id, "Keep", "x") },
-		"inline without a request": func(p *rawPeer, id uint32) { p.headers(id, "Echo", false) },
+		"stream with a request": func(p *rawPeer, id uint32) { p.call(id, "Wait", "x") },
+		"inline with a request": func(p *rawPeer, id uint32) { p.call(id, "Keep", "x") },
 	} {
 		t.Run(name, func(t *testing.T) { resetAll(t, open, func(*harness, *rawPeer, int) {}) })
 	}
