@@ -118,11 +118,13 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 	}
 	p.detectRestore(one.call.Path(), answer, revision, one.seen)
 	p.sawRevision(revision)
-	if len(answer) <= largeAnswer {
+	if len(answer) <= largeAnswer || p.queued.Load() >= maxQueued {
 		one.reply(b, answer)
 		return
 	}
+	p.queued.Add(int64(len(answer)))
 	p.tasks.Go(func() {
+		defer p.queued.Add(-int64(len(answer)))
 		var own rpc.Batch
 		defer own.Flush()
 		p.recoding.Lock()
@@ -131,9 +133,13 @@ func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status
 	})
 }
 
-// largeAnswer is the size above which an answer is encoded for the client on another goroutine, so that the connection
-// to the member can deliver other answers meanwhile.
-const largeAnswer = 1 << 20
+const (
+	// largeAnswer is the size above which an answer is encoded for the client on another goroutine, so that the connection
+	// to the member can deliver other answers meanwhile.
+	largeAnswer = 1 << 20
+	// maxQueued limits the bytes of such answers. Above it, the connection encodes them itself, and so receives no more.
+	maxQueued = 512 << 20
+)
 
 // reply passes a member's answer to the client.
 func (one *passing) reply(b *rpc.Batch, answer raw) {

@@ -194,3 +194,19 @@ func TestRelay_LargeAnswerDelaysNoOtherCall(t *testing.T) {
 	}()
 	r.wantList(list)
 }
+
+func TestRelay_LimitsTheQueueOfLargeAnswers(t *testing.T) {
+	r := newListRig(t)
+	queued, first := r.begin(r.dial(r.proxy), rangePath)
+	direct, second := r.begin(r.dial(r.proxy), rangePath)
+	r.p.queued.Add(maxQueued - 1)
+	func() {
+		r.p.recoding.Lock()
+		defer r.p.recoding.Unlock()
+		r.answer(first)
+		r.answer(second)
+		r.wantList(direct)
+	}()
+	r.wantList(queued)
+	require.Eventually(t, func() bool { return r.p.queued.Load() == maxQueued-1 }, time.Minute, time.Millisecond)
+}
