@@ -148,7 +148,10 @@ func (s *Service) leaseTimeToLive(ctx context.Context, stream *rpc.Stream) error
 // timeToLive returns the leader's answer, if the caller may read its keys.
 func (s *Service) timeToLive(ctx context.Context, who access.Credential, r *etcdserverpb.LeaseTimeToLiveRequest) (*etcdserverpb.LeaseTimeToLiveResponse, error) {
 	if r.Keys && s.c.Machine.View().Leases.CountKeys(r.ID, shortScan+1) > shortScan {
-		if err := s.keyScans.enter(ctx); err != nil {
+		// Without a leader, each call keeps its slot until it times out. The waiting calls must not add up these times.
+		wait, cancel := context.WithTimeoutCause(ctx, s.c.RequestTimeout, errs.Timeout)
+		defer cancel()
+		if err := s.keyScans.enter(wait); err != nil {
 			return nil, err
 		}
 		defer s.keyScans.leave()

@@ -12,7 +12,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/access"
 	"etcd.alt/internal/lease"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/mvcc"
@@ -82,4 +84,18 @@ func TestScans_OnlyLongListsWaitForEachOther(t *testing.T) {
 		require.NoError(t, first(time.Minute, c.method, c.long), "%s %v", c.method, c.long)
 		require.Eventually(t, func() bool { return len(c.scans) == 0 }, time.Minute, time.Millisecond)
 	}
+}
+
+func TestScans_TimeToLiveWaitsNoLongerThanARequest(t *testing.T) {
+	f := newForgetfulWith(t, func(c *Config) {
+		withLongLists(t, c)
+		c.RequestTimeout = 50 * time.Millisecond
+	})
+	for range cap(f.service.keyScans) {
+		require.NoError(t, f.service.keyScans.enter(t.Context()))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	_, err := f.service.timeToLive(ctx, access.Credential{}, &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
+	require.ErrorIs(t, err, errs.Timeout)
 }
