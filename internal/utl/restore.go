@@ -96,19 +96,21 @@ func (r *restore) check(ctx context.Context) error {
 		return &failure{exitError, err}
 	}
 	for flag, dir := range map[string]string{"data-dir": r.dataDir, "wal-dir": r.walDir} {
-		if dir == "" {
-			continue
-		}
-		names, err := content(dir)
-		// Scripts move only the directory "member" away. These files stay then, and have no data.
-		names = slices.DeleteFunc(names, func(e fs.DirEntry) bool {
-			return dir == r.dataDir && e.Type().IsRegular() && slices.Contains([]string{datadir.LockFile, space.ReserveFile, archive.RepairFile}, e.Name())
-		})
-		if len(names) > 0 || err != nil {
+		if dir != "" && !r.isEmpty(dir) {
 			return &failure{exitError, fmt.Errorf("--%s %q is not empty or could not be read", flag, dir)}
 		}
 	}
 	return nil
+}
+
+// isEmpty reports whether dir is known to have no data.
+func (r *restore) isEmpty(dir string) bool {
+	names, err := content(dir)
+	// Scripts move only the directory "member" away. These files stay then, and have no data.
+	names = slices.DeleteFunc(names, func(e fs.DirEntry) bool {
+		return dir == r.dataDir && e.Type().IsRegular() && slices.Contains([]string{datadir.LockFile, space.ReserveFile, archive.RepairFile}, e.Name())
+	})
+	return len(names) == 0 && err == nil
 }
 
 // restore makes the data directory from a snapshot file.
@@ -180,7 +182,7 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 		FS: vfs.Default, Path: r.dataDir, Log: r.walDir,
 		WAL: wal.Options{Salt: rand.Uint64()},
 		Begin: func() (datadir.Beginning, error) {
-			begun = true // the data directory has no store
+			begun = r.isEmpty(r.dataDir) // it is locked now, so later files are those of this restore
 			return datadir.Beginning{Self: self.ID, Members: r.options.Members, Fill: func(s *store.Store) (store.Applied, error) {
 				empty = true // the bootstrap has found no data in either directory
 				return fill(s)
