@@ -1,12 +1,8 @@
 package free
 
-import (
-	"os"
+import "golang.org/x/sys/unix"
 
-	"golang.org/x/sys/unix"
-)
-
-// measure returns how many bytes this process can write into dir. It trusts only file systems that store each byte: others
+// measure returns the most bytes that a process can write into dir. It trusts only file systems that store each byte: others
 // may compress, or report figures of no real disk.
 func measure(dir string) (free int64, ok bool) {
 	var s unix.Statfs_t
@@ -16,9 +12,5 @@ func measure(dir string) (free int64, ok bool) {
 	if s.Type != unix.EXT4_SUPER_MAGIC && s.Type != unix.XFS_SUPER_MAGIC && s.Type != unix.TMPFS_MAGIC {
 		return 0, false
 	}
-	blocks := s.Bavail
-	if os.Geteuid() == 0 { // root may use the reserved blocks
-		blocks = s.Bfree
-	}
-	return int64(blocks) * int64(s.Bsize), true
+	return int64(s.Bfree) * int64(s.Bsize), true // with the reserved blocks, which root and some other users may use
 }
