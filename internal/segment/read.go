@@ -124,6 +124,9 @@ func (r *Reader) read(rev Revision, size int, wait bool) (Record, error) {
 	return p.search(block, rev)
 }
 
+// leastScanned is the size from which a read of the next blocks counts as part of a scan.
+const leastScanned = 64 << 10
+
 // leastSkipped is the fewest bytes at the end of a block that a read leaves out.
 const leastSkipped = 4 << 10
 
@@ -190,10 +193,13 @@ func (r *Reader) load(p *part, begin, end int64, wait bool) ([]byte, error) {
 	}
 	r.part, r.begin, r.buf = p, begin, r.buf[:n]
 	var err error
-	if wait {
-		err = p.read(r.buf, begin)
-	} else {
+	switch {
+	case !wait:
 		err = p.readOrRequest(r.buf, begin)
+	case r.ahead > 0 && n >= leastScanned:
+		err = p.readOn(r.buf, begin)
+	default:
+		err = p.read(r.buf, begin)
 	}
 	if r.requested = errors.Is(err, ErrRequested); err == nil {
 		return r.buf[:end-begin], nil
