@@ -50,7 +50,10 @@ type Log struct {
 	}
 	pending atomic.Int64 // bytes of the tail
 	counted atomic.Bool
-	total   struct{ appended, flushed atomic.Uint64 } // records since New
+	total   struct { // since New
+		appended, flushed atomic.Uint64 // records
+		bytes             atomic.Int64  // of the appended records
+	}
 
 	writing struct {
 		sync.Mutex
@@ -88,6 +91,7 @@ func (l *Log) Append(records []Record) {
 	l.mu.tail = append(l.mu.tail, records...)
 	l.mu.Unlock()
 	l.pending.Add(bytes)
+	l.total.bytes.Add(bytes)
 	l.total.appended.Add(uint64(len(records)))
 }
 

@@ -63,12 +63,12 @@ func (l *Log) clean(rest func()) error {
 		var err error
 		switch {
 		case rest == nil:
-			err = unlink.File(context.Background(), l.o.FS, path, 0, nil)
+			err = unlink.File(context.Background(), l.o.FS, path, nil, nil)
 		case l.interrupted():
 			w.putBack(paths[i:])
 			return nil
 		default:
-			err = l.deleteInSteps(path, l.step(paths[i:]), rest)
+			err = l.deleteInSteps(path, l.steps(paths[i:]), rest)
 		}
 		if err != nil {
 			return fmt.Errorf("segment: %w", err)
@@ -83,7 +83,7 @@ func (l *Log) interrupted() bool {
 }
 
 // deleteInSteps deletes a file, and frees its space in steps until it is interrupted.
-func (l *Log) deleteInSteps(path string, step int64, rest func()) error {
+func (l *Log) deleteInSteps(path string, step func() int64, rest func()) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	return unlink.File(ctx, l.o.FS, path, step, func() {
@@ -93,9 +93,13 @@ func (l *Log) deleteInSteps(path string, step int64, rest func()) error {
 	})
 }
 
-// step returns how many bytes clean frees at a time while the replaced files in paths remain. Garbage in the current
+// lead is how many bytes a deletion frees for each byte that is appended meanwhile, if there is more garbage than needed data.
+// Rewrites run on the same goroutine, and need most of its time.
+const lead = 8
+
+// steps returns the sizes of the steps for the first of the replaced files in paths. Garbage in the current
 // segments counts, too, because no rewrite removes it until clean returns.
-func (l *Log) step(paths []string) int64 {
+func (l *Log) steps(paths []string) (next func() int64) {
 	s := l.hold()
 	defer s.drop()
 	live, garbage := usage(s.parts)
@@ -104,5 +108,13 @@ func (l *Log) step(paths []string) int64 {
 			garbage += info.Size()
 		}
 	}
-	return unlink.Step(l.o.FS, l.o.Dir, garbage, live)
+	least, mark := unlink.Step(l.o.FS, l.o.Dir, garbage, live), l.total.bytes.Load()
+	return func() int64 {
+		if garbage <= live {
+			return least
+		}
+		last := mark
+		mark = l.total.bytes.Load()
+		return max(least, lead*(mark-last))
+	}
 }

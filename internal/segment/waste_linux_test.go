@@ -76,6 +76,33 @@ func TestClean_StepsGrowWithTheBacklog(t *testing.T) {
 	}
 }
 
+func TestClean_StepsKeepUpWithAppends(t *testing.T) {
+	const size = 16 * unlink.StepBytes
+	for name, tc := range map[string]struct {
+		live     int64
+		appended int // during each rest
+		rests    int
+	}{
+		"no writes":                 {rests: 15},
+		"slow writes":               {appended: unlink.StepBytes / lead / 2, rests: 15},
+		"fast writes":               {appended: 4 * unlink.StepBytes / lead, rests: 4},
+		"less garbage than records": {live: size, appended: 4 * unlink.StepBytes / lead, rests: 15},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := logWithWaste(t, 1<<40, size)
+			current := part{file: &file{}, end: headerBytes + tc.live}
+			current.live.Store(tc.live)
+			l.publish([]part{current}, 0, 0)
+			rests, value := 0, make([]byte, tc.appended)
+			require.NoError(t, l.clean(func() {
+				rests++
+				l.Append([]Record{{Revision: Revision{Main: int64(rests)}, Value: value}})
+			}))
+			require.Equal(t, tc.rests, rests)
+		})
+	}
+}
+
 func TestLink_DoesNotWaitForADeletionInSteps(t *testing.T) {
 	l, rests := logWithWaste(t, 1<<40, 3*unlink.StepBytes), 0
 	_, err := l.Rewrite(nil, func() {

@@ -30,13 +30,13 @@ func openLastLink(fs vfs.FS, path string) vfs.File {
 
 // shrink frees the space of a deleted file in steps, and calls rest after each step. It does nothing if the file still has
 // a link, or is open elsewhere. It ends with ctx and at the first error, because closing the file frees the space, too.
-func shrink(ctx context.Context, f vfs.File, step int64, rest func()) {
+func shrink(ctx context.Context, f vfs.File, step func() int64, rest func()) {
 	fd := f.Fd()
 	var stat unix.Stat_t
 	if fd == vfs.InvalidFd || unix.Fstat(int(fd), &stat) != nil || stat.Nlink > 0 || !openOnce(fd) {
 		return
 	}
-	for size := stat.Size - step; size > 0 && ctx.Err() == nil; size -= step {
+	for size := stat.Size - step(); size > 0 && ctx.Err() == nil; size -= step() {
 		if unix.Ftruncate(int(fd), size) != nil || f.Sync() != nil {
 			return
 		}

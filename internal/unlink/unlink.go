@@ -32,9 +32,9 @@ func Step(fs vfs.FS, dir string, garbage, tolerated int64) int64 {
 	return StepBytes << min(max(n-1, 0), mostDoublings)
 }
 
-// File deletes a file durably. If rest is set, File frees step bytes at a time, and calls rest after each step. A file that
-// has another link or is open elsewhere keeps its content. If ctx ends, the remaining space is freed at once.
-func File(ctx context.Context, fs vfs.FS, path string, step int64, rest func()) error {
+// File deletes a file durably. If rest is set, File frees the space in steps. It calls step for the bytes of each one, and rest
+// after it. A file that has another link or is open elsewhere keeps its content. If ctx ends, the remaining space is freed at once.
+func File(ctx context.Context, fs vfs.FS, path string, step func() int64, rest func()) error {
 	var f vfs.File
 	if rest != nil {
 		if f = openLastLink(fs, path); f != nil {
@@ -75,7 +75,7 @@ func All(ctx context.Context, fs vfs.FS, path string, rest func()) error {
 			if f := openLastLink(fs, file); f != nil {
 				step := Step(fs, fs.PathDir(file), garbage, garbage)
 				if fs.Remove(file) == nil {
-					shrink(ctx, f, step, rest)
+					shrink(ctx, f, func() int64 { return step }, rest)
 				}
 				_ = f.Close() // frees the space that shrink has left
 			}

@@ -30,7 +30,7 @@ func requireWhole(t *testing.T, info os.FileInfo, err error) {
 
 func TestUnlink(t *testing.T) {
 	file := func(ctx context.Context, fs vfs.FS, path string, rest func()) error {
-		return File(ctx, fs, path, StepBytes, rest)
+		return File(ctx, fs, path, func() int64 { return StepBytes }, rest)
 	}
 	directory := func(ctx context.Context, fs vfs.FS, path string, rest func()) error {
 		return All(ctx, fs, filepath.Dir(path), rest)
@@ -96,7 +96,7 @@ func TestFile_StaysDeletedAfterACrash(t *testing.T) {
 	dir, err := fs.OpenDir("/")
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(f.Close(), dir.Sync(), dir.Close()))
-	require.NoError(t, File(t.Context(), fs, "/file", StepBytes, nil))
+	require.NoError(t, File(t.Context(), fs, "/file", func() int64 { return StepBytes }, nil))
 	_, err = fs.CrashClone(vfs.CrashCloneCfg{}).Stat("/file")
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
