@@ -30,6 +30,8 @@ type Reader struct {
 	ahead int64
 	// requested means that buf is not filled: its bytes were only requested from the disk.
 	requested bool
+	// listing means that Request was called. The caller then requests the records that it needs by itself.
+	listing bool
 }
 
 var readers = sync.Pool{New: func() any { return new(Reader) }}
@@ -88,7 +90,10 @@ func (r *Reader) ReadSized(rev Revision, size int) (Record, error) { return r.re
 
 // Request is like ReadSized, but it may return ErrRequested instead of waiting for the disk. The caller can request more records meanwhile,
 // and then calls ReadSized for each. A disk serves many requests at once in little more time than one.
-func (r *Reader) Request(rev Revision, size int) (Record, error) { return r.read(rev, size, false) }
+func (r *Reader) Request(rev Revision, size int) (Record, error) {
+	r.listing = true
+	return r.read(rev, size, false)
+}
 
 func (r *Reader) read(rev Revision, size int, wait bool) (Record, error) {
 	if n := len(r.tail); n > 0 && rev.Main >= r.tail[0].Revision.Main {
@@ -196,7 +201,7 @@ func (r *Reader) load(p *part, begin, end int64, wait bool) ([]byte, error) {
 	switch {
 	case !wait:
 		err = p.readOrRequest(r.buf, begin)
-	case r.ahead > 0 && n >= leastScanned:
+	case r.ahead > 0 && n >= leastScanned && !r.listing:
 		err = p.readOn(r.buf, begin)
 	default:
 		err = p.read(r.buf, begin)

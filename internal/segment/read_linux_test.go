@@ -28,6 +28,7 @@ func TestRead_OnlyAScanOfTheDiskRequestsLaterRecords(t *testing.T) {
 	for i := range int64(records) {
 		r.needed = append(r.needed, Record{Revision{Main: i + 1}, false, make([]byte, size)})
 	}
+	r.needed[20].Value, r.needed[21].Value = make([]byte, leastScanned/2), make([]byte, leastScanned/2)
 	r.log.Append(r.needed)
 	require.NoError(t, r.log.Flush())
 	p := &r.log.mu.now.parts[0]
@@ -51,7 +52,19 @@ func TestRead_OnlyAScanOfTheDiskRequestsLaterRecords(t *testing.T) {
 		t.Skipf("the file system keeps all pages in memory, or has no reads that do not wait: %v", err)
 	}
 	require.Zero(t, requested(10, 12, 14), "records that are no neighbours")
+	require.Zero(t, requested(20, 21), "small neighbours")
 	require.InDelta(t, 3*size+scanAhead, requested(0, 1, 2), size+size/2)
 	require.Zero(t, requested(0, 1, 2), "records in memory")
 	require.Equal(t, p.end, requested(records-4, records-3, records-2), "the end of the segment")
+
+	list := r.log.NewReader()
+	defer list.Close()
+	_, err := list.Request(r.needed[0].Revision, size)
+	require.NoError(t, err)
+	f.end = 0
+	for _, want := range r.needed[25:28] {
+		_, err = list.ReadSized(want.Revision, size)
+		require.NoError(t, err)
+	}
+	require.Zero(t, f.end, "a list")
 }
