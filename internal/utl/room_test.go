@@ -13,6 +13,7 @@ import (
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/mvcc"
+	"etcd.alt/internal/peerurl"
 	"etcd.alt/test/smalldisk"
 )
 
@@ -79,6 +80,15 @@ func TestRestore_LeavesNothingOnAFullDisk(t *testing.T) {
 		_, errs := run(t, exitError, "snapshot", "restore", snapshot(t), "--data-dir", filepath.Join(disk, "data"))
 		require.Contains(t, errs, syscall.ENOSPC.Error())
 		require.NoDirExists(t, filepath.Join(disk, "data"))
+
+		// Another process has made a file since the check of the flags.
+		r := &restore{dataDir: filepath.Join(disk, "data"), advertised: "http://127.0.0.1:1", cluster: peerurl.Cluster{Name: "one", Initial: "one=http://127.0.0.1:1"}}
+		require.NoError(t, r.check(t.Context()))
+		foreign := filepath.Join(r.dataDir, "foreign")
+		require.NoError(t, os.Mkdir(r.dataDir, 0o700))
+		require.NoError(t, os.WriteFile(foreign, []byte("x"), 0o600))
+		require.ErrorContains(t, r.make(nil), syscall.ENOSPC.Error())
+		require.FileExists(t, foreign)
 	})
 }
 
