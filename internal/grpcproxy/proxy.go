@@ -75,7 +75,7 @@ type Proxy struct {
 	closeErr error
 
 	retriers *semaphore.Weighted // goroutines that repeat renewals; see mostAlone
-	recoding sync.Mutex          // held while a large answer is encoded, which makes up to three copies of it
+	recoding sync.Mutex          // held while a queued answer is encoded, which makes up to three copies of it
 	queued   atomic.Int64        // bytes of the large answers that hold recoding or wait for it
 	held     atomic.Int64        // bytes of calls that wait for a member
 	seen     atomic.Int64        // the highest revision in an answer; see also detectRestore
