@@ -2,6 +2,7 @@ package histogram
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -19,7 +20,7 @@ type Histogram struct {
 // lane is one shard of the counts, padded to five cache lines of 64 bytes.
 type lane struct {
 	counts [maxBounds + 1]atomic.Uint64 // per bucket, not cumulative; the last is the overflow bucket
-	sum    atomic.Int64
+	sum    atomic.Uint64                // the bits of a float64, in nanoseconds
 	_      [4]uint64
 }
 
@@ -55,7 +56,12 @@ func (h *Histogram) ObserveMany(on uint32, d time.Duration, n uint64) {
 		i = maxBounds
 	}
 	l.counts[i].Add(n)
-	l.sum.Add(int64(d) * int64(n))
+	for added := float64(d) * float64(n); ; {
+		old := l.sum.Load()
+		if l.sum.CompareAndSwap(old, math.Float64bits(math.Float64frombits(old)+added)) {
+			return
+		}
+	}
 }
 
 // Counts has the values of a Histogram.
@@ -64,7 +70,8 @@ type Counts struct {
 	// Buckets has the number of durations up to each bound.
 	Buckets []uint64
 	Count   uint64
-	Sum     time.Duration
+	// Sum is in nanoseconds. A Duration would overflow at 292 years, which concurrent requests can add up to.
+	Sum float64
 }
 
 // Counts reads the histogram. Durations that are observed during the call may be missing.
@@ -72,7 +79,7 @@ func (h *Histogram) Counts() Counts {
 	c := Counts{Bounds: h.bounds, Buckets: make([]uint64, len(h.bounds))}
 	for i := range h.lanes {
 		l := &h.lanes[i]
-		c.Sum += time.Duration(l.sum.Load())
+		c.Sum += math.Float64frombits(l.sum.Load())
 		for j := range h.bounds {
 			c.Buckets[j] += l.counts[j].Load()
 		}

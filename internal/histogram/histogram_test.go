@@ -18,7 +18,7 @@ func TestObserve_CountsInBuckets(t *testing.T) {
 	require.Equal(t, []time.Duration{time.Millisecond, 2 * time.Millisecond, 4 * time.Millisecond}, c.Bounds)
 	require.Equal(t, []uint64{2, 3, 14}, c.Buckets)
 	require.Equal(t, uint64(15), c.Count)
-	require.Equal(t, 1036*time.Millisecond+1, c.Sum)
+	require.Equal(t, float64(1036*time.Millisecond+1), c.Sum)
 	both := c.Add(c)
 	require.Equal(t, []uint64{4, 6, 28}, both.Buckets)
 	require.Equal(t, uint64(30), both.Count)
@@ -43,7 +43,7 @@ func TestObserve_ConcurrentCalls(t *testing.T) {
 	}
 	wg.Wait()
 	require.Equal(t, uint64(8000), h.Counts().Count)
-	require.Equal(t, 8*time.Second, h.Counts().Sum)
+	require.Equal(t, float64(8*time.Second), h.Counts().Sum)
 }
 
 func BenchmarkObserve(b *testing.B) {
@@ -51,4 +51,14 @@ func BenchmarkObserve(b *testing.B) {
 	for b.Loop() {
 		h.Observe(3, time.Microsecond)
 	}
+}
+
+// With 200 requests in progress on average, their durations exceed the range of a Duration after 18 months.
+func TestObserve_SumDoesNotOverflow(t *testing.T) {
+	const each, n = 10 * time.Millisecond, 1 << 40
+	h := New(2, Doubling(time.Millisecond, 14))
+	for lane := range uint32(4) {
+		h.ObserveMany(lane, each, n)
+	}
+	require.Equal(t, 8*n*float64(each), h.Counts().Add(h.Counts()).Sum)
 }

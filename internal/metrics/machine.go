@@ -193,5 +193,5 @@ func durations(to chan<- prometheus.Metric, d *prometheus.Desc, c histogram.Coun
 	for i, bound := range c.Bounds {
 		buckets[float64(bound)/float64(unit)] = c.Buckets[i]
 	}
-	to <- prometheus.MustNewConstHistogram(d, c.Count, float64(c.Sum)/float64(unit), buckets, labels...)
+	to <- prometheus.MustNewConstHistogram(d, c.Count, c.Sum/float64(unit), buckets, labels...)
 }

@@ -23,7 +23,7 @@ func TestApplyDuration_EntriesShareTheirBatch(t *testing.T) {
 	a.add(tally, 200*time.Millisecond, 10)
 	puts := a.took[machine.Put][1].Counts()
 	require.Equal(t, uint64(14), puts.Count)
-	require.Equal(t, 7*(10+20)*time.Millisecond, puts.Sum)
+	require.Equal(t, float64(7*(10+20)*time.Millisecond), puts.Sum)
 	require.Equal(t, uint64(2), a.took[machine.Put][0].Counts().Count)
 	require.Equal(t, uint64(4), a.took[machine.Txn][1].Counts().Count)
 	require.Zero(t, a.took[machine.DeleteRange][1].Counts().Count)

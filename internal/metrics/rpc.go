@@ -103,7 +103,7 @@ func (c *calls) method(to chan<- prometheus.Metric, w *wire.Method, m *rpc.Metho
 			buckets[rpc.LatencyBounds[i]] = total
 		}
 	}
-	to <- prometheus.MustNewConstHistogram(descHandling, total, m.Took.Sum.Seconds(), buckets, labels...)
+	to <- prometheus.MustNewConstHistogram(descHandling, total, m.Took.Sum, buckets, labels...)
 }
 
 func count(to chan<- prometheus.Metric, d *prometheus.Desc, n uint64, labels ...string) {

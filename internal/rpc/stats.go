@@ -23,7 +23,8 @@ type Latency struct {
 	// Counts has the number of calls by duration. Counts[i] is for at most LatencyBounds[i]
 	// seconds and more than the bound before; the last is for all longer ones.
 	Counts [len(LatencyBounds) + 1]uint64
-	Sum    time.Duration
+	// Sum is in seconds. A Duration would overflow at 292 years, which long-lived streams add up to.
+	Sum float64
 }
 
 // LatencyBounds has the upper bounds of Latency.Counts, in seconds.
@@ -35,7 +36,7 @@ func (l *Latency) observe(d time.Duration) {
 		i++
 	}
 	l.Counts[i]++
-	l.Sum += d
+	l.Sum += d.Seconds()
 }
 
 // Stats has the values of a server's counters.
