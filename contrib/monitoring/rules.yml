@@ -119,7 +119,7 @@ groups:
           action: 'The disk cannot follow the writes. Move other programs that use it.'
 
       - alert: etcdDatabaseQuotaLowSpace
-        expr: 100 * etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} / etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 95
+        expr: 100 * etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*etcd.*"} / etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 95
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -128,7 +128,7 @@ groups:
           action: 'Compact the history (docs/monitoring.md#a-full-quota), delete keys, or raise --quota-backend-bytes.'
 
       - alert: etcdExcessiveDatabaseGrowth
-        expr: predict_linear(etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"}[4h], 4 * 3600) > etcd_server_quota_backend_bytes{job=~".*etcd.*"}
+        expr: predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*etcd.*"}[4h], 4 * 3600) > etcd_server_quota_backend_bytes{job=~".*etcd.*"}
         for: 10m
         labels: {severity: warning}
         annotations:

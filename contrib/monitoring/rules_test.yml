@@ -253,13 +253,16 @@ tests:
               description: 'Cluster etcd: 1% of the commits of the store take at least 509.4ms at a.'
               action: 'The disk cannot follow the writes. Move other programs that use it.'
 
-  - name: the size is at 96% of the quota; b has no quota
+  - name: 96% of the quota are in use; b has no quota; the files of c exceed it by their garbage
     interval: 1m
     input_series:
-      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a"}', values: '1900x9 1920x50'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", instance="a"}', values: '1900x9 1920x50'}
       - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="a"}', values: '2000x60'}
-      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="b"}', values: '1920x60'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", instance="b"}', values: '1920x60'}
       - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="b"}', values: '+Inf _x3 +Inf _x3 +Inf _x3 +Inf _x3 +Inf _x3'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", instance="c"}', values: '1200x60'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="c"}', values: '2300x60'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="c"}', values: '2000x60'}
     alert_rule_test:
       - {eval_time: 19m, alertname: etcdDatabaseQuotaLowSpace, exp_alerts: []}
       - eval_time: 20m
@@ -271,13 +274,16 @@ tests:
               description: 'Cluster etcd: a uses 96% of its quota. At 100% writes are refused.'
               action: 'Compact the history (docs/monitoring.md#a-full-quota), delete keys, or raise --quota-backend-bytes.'
 
-  - name: the size grows by 390 an hour; b has a very large quota
+  - name: the size in use grows by 390 an hour; b has a very large quota; c only gains garbage
     interval: 4m
     input_series:
-      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a"}', values: '100x30 100+26x60'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", instance="a"}', values: '100x30 100+26x60'}
       - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="a"}', values: '2000x90'}
-      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="b"}', values: '100x30 100+26x60'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", instance="b"}', values: '100x30 100+26x60'}
       - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="b"}', values: '1e308x90'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", instance="c"}', values: '1200x90'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="c"}', values: '1200x30 1200+19x60'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="c"}', values: '2000x90'}
     alert_rule_test:
       - {eval_time: 2h, alertname: etcdExcessiveDatabaseGrowth, exp_alerts: []}
       - eval_time: 5h
