@@ -38,17 +38,13 @@ type Clock struct {
 	more     chan struct{} // capacity 1; signals that more leases may be revoked now
 
 	granted, revoked, renewed, expired atomic.Uint64
-	ttls                               *histogram.Histogram // in ttlUnit
+	ttls                               *histogram.Histogram
 }
-
-// ttlUnit stands for one second of a TTL in the histogram. In real seconds, a sum of very long TTLs would overflow
-// a Duration.
-const ttlUnit = time.Microsecond
 
 // NewClock returns a Clock. now returns the time since some fixed moment. When this member
 // becomes leader, all leases are extended by electionTimeout.
 func NewClock(electionTimeout time.Duration, now func() time.Duration) *Clock {
-	c := &Clock{now: now, more: make(chan struct{}, 1), ttls: histogram.New(1, histogram.Doubling(ttlUnit, 24))}
+	c := &Clock{now: now, more: make(chan struct{}, 1), ttls: histogram.New(1, histogram.Doubling(time.Second, 24))}
 	c.pace, c.promoted = lease.Pace{Extension: electionTimeout}, sync.NewCond(&c.mu)
 	c.mu.keeper = lease.NewKeeper(c.pace)
 	c.mu.ended, c.mu.refills = map[int64]chan struct{}{}, map[refillKey]*refill{}
@@ -63,7 +59,7 @@ func (c *Clock) Applied(changes []lease.Change) {
 		switch one.Kind {
 		case lease.Granted:
 			c.granted.Add(1)
-			c.ttls.Observe(0, time.Duration(one.TTL)*ttlUnit)
+			c.ttls.Observe(0, time.Duration(one.TTL)*time.Second)
 		case lease.Revoked:
 			c.revoked.Add(1)
 		}
@@ -132,12 +128,11 @@ func (c *Clock) goneLocked(id int64) <-chan struct{} {
 // the leader counts Renewed and Expired. If a Stream repeats a slow renewal, both attempts count.
 type Counts struct {
 	Granted, Revoked, Renewed, Expired uint64
-	// TTLs has the granted TTLs. One TTLUnit stands for one second.
-	TTLs    histogram.Counts
-	TTLUnit time.Duration
+	// TTLs has the granted TTLs.
+	TTLs histogram.Counts
 }
 
 // Counts returns the present values.
 func (c *Clock) Counts() Counts {
-	return Counts{c.granted.Load(), c.revoked.Load(), c.renewed.Load(), c.expired.Load(), c.ttls.Counts(), ttlUnit}
+	return Counts{c.granted.Load(), c.revoked.Load(), c.renewed.Load(), c.expired.Load(), c.ttls.Counts()}
 }

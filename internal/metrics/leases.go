@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"etcd.alt/internal/lessor"
@@ -36,5 +38,5 @@ func (l *leases) Collect(to chan<- prometheus.Metric) {
 	count(to, descRevoked, c.Revoked)
 	count(to, descRenewed, c.Renewed)
 	count(to, descExpired, c.Expired)
-	durations(to, descTTLs, c.TTLs, c.TTLUnit)
+	durations(to, descTTLs, c.TTLs, time.Second)
 }
