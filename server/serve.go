@@ -3,9 +3,11 @@ package server
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
+	"sync"
 
 	"go.uber.org/zap"
 
@@ -91,7 +93,9 @@ func (m *Member) serveMetrics() error {
 		return err
 	}
 	served := web.Options{Metrics: m.counts.Handler(), Counts: m.counts}
-	m.metrics = &http.Server{Handler: web.Metrics(&m.health, served), ReadHeaderTimeout: drainTimeout, ErrorLog: quiet}
+	unused := &unusedConns{conns: map[net.Conn]bool{}}
+	m.metrics = &http.Server{Handler: web.Metrics(&m.health, served), ReadHeaderTimeout: drainTimeout, ErrorLog: quiet, ConnState: unused.note}
+	m.metrics.RegisterOnShutdown(unused.close)
 	for _, l := range m.listeners.metrics {
 		m.background.Go(func() {
 			if err := m.metrics.Serve(l); !errors.Is(err, http.ErrServerClosed) {
@@ -100,6 +104,39 @@ func (m *Member) serveMetrics() error {
 		})
 	}
 	return nil
+}
+
+// unusedConns has the connections of an http.Server that have not sent a request yet. Shutdown would wait 5 seconds for them.
+type unusedConns struct {
+	mu     sync.Mutex
+	conns  map[net.Conn]bool
+	closed bool
+}
+
+// note implements http.Server.ConnState.
+func (u *unusedConns) note(c net.Conn, state http.ConnState) {
+	u.mu.Lock()
+	if state == http.StateNew {
+		u.conns[c] = true
+	} else {
+		delete(u.conns, c)
+	}
+	late := u.closed && state == http.StateNew
+	u.mu.Unlock()
+	if late {
+		c.Close()
+	}
+}
+
+// close closes the unused connections, and those that are accepted later.
+func (u *unusedConns) close() {
+	u.mu.Lock()
+	u.closed = true
+	conns := slices.Collect(maps.Keys(u.conns))
+	u.mu.Unlock()
+	for _, c := range conns {
+		c.Close()
+	}
 }
 
 // ClientAddresses returns the addresses on which clients are served.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,14 +17,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
+	"google.golang.org/grpc/test/bufconn"
 
 	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/listen"
+	"etcd.alt/internal/metrics"
 	"etcd.alt/test/member"
 )
 
@@ -224,4 +229,34 @@ func TestClose_RelaysProposalsToTheNextLeader(t *testing.T) {
 	propose()
 	require.NoError(t, <-answered)
 	require.NoError(t, <-closed)
+}
+
+// A TCP probe or a spare connection of an HTTP client has sent no request. The clock of this test is virtual.
+func TestClose_ClosesUnusedMetricsConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := bufconn.Listen(1 << 10)
+		m := &Member{logger: zap.NewNop(), counts: metrics.New(""), stopTicks: make(chan struct{})}
+		m.listeners.metrics = []net.Listener{forHTTP(l, url.URL{Scheme: "http"}, nil, listen.NewLimit(10, nil), m.logger)}
+		require.NoError(t, m.serveMetrics())
+		unused, err := l.Dial()
+		require.NoError(t, err)
+		defer unused.Close()
+		used, err := l.Dial()
+		require.NoError(t, err)
+		defer used.Close()
+		_, err = io.WriteString(used, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n")
+		require.NoError(t, err)
+		synctest.Wait()
+
+		closed := make(chan error, 1)
+		go func() { closed <- m.Close() }()
+		synctest.Wait()
+		_, err = unused.Write([]byte("G"))
+		assert.ErrorIs(t, err, io.ErrClosedPipe)
+		answer, err := http.ReadResponse(bufio.NewReader(used), nil)
+		require.NoError(t, err)
+		_, err = io.Copy(io.Discard, answer.Body)
+		require.NoError(t, err, "a running request is answered")
+		require.NoError(t, <-closed)
+	})
 }
