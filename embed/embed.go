@@ -192,17 +192,24 @@ func (m *Member) Err() error {
 // ErrClosed is returned by WaitReady if the member was closed.
 var ErrClosed = errors.New("embed: the member was closed")
 
-// WaitReady blocks until the member serves clients. It returns an error if the member or ctx ends first.
+// WaitReady blocks until the member serves clients. It returns an error if ctx ends first. If the member has ended, it
+// returns Err or ErrClosed, even if the member was ready before.
 func (m *Member) WaitReady(ctx context.Context) error {
 	select {
 	case <-m.ready:
-		return nil
 	case <-m.done:
-		if m.err != nil {
-			return m.err
-		}
-		return ErrClosed
 	case <-ctx.Done():
+	}
+	// A select chooses at random among closed channels.
+	select {
+	case <-m.done:
+		return cmp.Or(m.err, ErrClosed)
+	default:
+	}
+	select {
+	case <-m.ready:
+		return nil
+	default:
 		return ctx.Err()
 	}
 }

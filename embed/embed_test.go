@@ -283,3 +283,20 @@ func TestMember_CloseBeforeItsClient(t *testing.T) {
 	require.NoError(t, m.Close())
 	require.Less(t, took(), 3*time.Second)
 }
+
+// Several cases of a select are ready in this test, so each call is repeated.
+func TestWaitReady_ReportsThePresentState(t *testing.T) {
+	t.Parallel()
+	m, _ := start(t, embed.Config{Dir: t.TempDir()})
+	require.NoError(t, m.WaitReady(within(t)))
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 100 {
+		require.NoError(t, m.WaitReady(ended))
+	}
+	require.NoError(t, m.Close())
+	for range 100 {
+		require.ErrorIs(t, m.WaitReady(t.Context()), embed.ErrClosed)
+		require.ErrorIs(t, m.WaitReady(ended), embed.ErrClosed)
+	}
+}
