@@ -42,5 +42,6 @@
 //
 // This package imports net/http/pprof and expvar, which add their paths below /debug/ to
 // http.DefaultServeMux. A program that serves other hosts should use a mux of its own. While a member hashes
-// passwords or releases memory, it raises GOMAXPROCS for some seconds.
+// passwords or releases memory, it raises GOMAXPROCS for some seconds. The flag --memory-mlock locks all memory of the
+// program. That lock stays after Close, and after a failed start.
 package embed
