@@ -148,6 +148,10 @@ func Start(c Config) (*Member, error) {
 func (m *Member) run(ctx context.Context, settings *server.Config, logger *zap.Logger) {
 	s, err := server.Start(ctx, settings, logger)
 	if err != nil {
+		var unclean interface{ CloseError() error }
+		if errors.As(err, &unclean) {
+			m.closeErr = unclean.CloseError()
+		}
 		if ctx.Err() != nil {
 			err = nil
 		}

@@ -2,6 +2,7 @@ package embed_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -299,4 +301,31 @@ func TestWaitReady_ReportsThePresentState(t *testing.T) {
 		require.ErrorIs(t, m.WaitReady(t.Context()), embed.ErrClosed)
 		require.ErrorIs(t, m.WaitReady(ended), embed.ErrClosed)
 	}
+}
+
+// failingListener is a listener with a Close that fails. It closes accepting at the first call of Accept.
+type failingListener struct {
+	net.Listener
+	accepting chan struct{}
+	once      sync.Once
+}
+
+func (l *failingListener) Accept() (net.Conn, error) {
+	l.once.Do(func() { close(l.accepting) })
+	return l.Listener.Accept()
+}
+
+func (l *failingListener) Close() error { return errors.Join(l.Listener.Close(), io.ErrShortWrite) }
+
+// The member has no quorum. The listener stands for any part that cannot be closed.
+func TestMember_CloseBeforeReadyReturnsItsError(t *testing.T) {
+	t.Parallel()
+	tcp, err := net.Listen("tcp", member.FreeAddress(t))
+	require.NoError(t, err)
+	l := &failingListener{Listener: tcp, accepting: make(chan struct{})}
+	cluster := "--initial-cluster=a=http://" + l.Addr().String() + ",b=http://" + member.FreeAddress(t)
+	m, _ := start(t, embed.Config{Dir: t.TempDir(), Name: "a", PeerListeners: []net.Listener{l}, Flags: []string{cluster}})
+	<-l.accepting
+	require.ErrorIs(t, m.Close(), io.ErrShortWrite)
+	require.NoError(t, m.Err())
 }

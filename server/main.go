@@ -84,11 +84,7 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	garbage := startCollector()
 	m, err := Start(ctx, c, logger)
 	if err != nil {
-		if ctx.Err() != nil {
-			logger.Info("stopped before clients were served", zap.Error(err))
-			return nil
-		}
-		return err
+		return startFailure(ctx, err, logger)
 	}
 	defer processors.AddSpare()() // after Start, which sizes its pools by GOMAXPROCS
 	NotifyReady(environ, logger)
@@ -114,6 +110,15 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 		logger.Error("stopping after an error", zap.Error(err))
 		return errors.Join(err, m.Close())
 	}
+}
+
+// startFailure returns the result of run for an error of Start. If a signal has ended ctx, only a failed close counts.
+func startFailure(ctx context.Context, err error, logger *zap.Logger) error {
+	if unclean := (*uncleanStart)(nil); ctx.Err() == nil || errors.As(err, &unclean) {
+		return err
+	}
+	logger.Info("stopped before clients were served", zap.Error(err))
+	return nil
 }
 
 // logStart writes the program's version and the settings that are not at their default.

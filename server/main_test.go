@@ -1,10 +1,17 @@
 package server
 
 import (
+	"context"
 	"flag"
+	"io"
 	"os"
 	"strconv"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
 )
 
 // sideBySide is how many tests run at once. Most of their time they wait for members.
@@ -20,4 +27,46 @@ func TestMain(m *testing.M) {
 		}
 	}
 	os.Exit(m.Run())
+}
+
+// unclosableFS has locks that return an error if they are released after ctx has ended.
+type unclosableFS struct {
+	vfs.FS
+	ctx context.Context
+}
+
+func (fs unclosableFS) Lock(name string) (io.Closer, error) {
+	lock, err := fs.FS.Lock(name)
+	return unclosableLock{lock, fs.ctx}, err
+}
+
+type unclosableLock struct {
+	io.Closer
+	ctx context.Context
+}
+
+func (l unclosableLock) Close() error {
+	if err := l.Closer.Close(); err != nil || l.ctx.Err() == nil {
+		return err
+	}
+	return io.ErrShortWrite
+}
+
+// The signal comes when the data is open. The member has no quorum.
+func TestStartFailure_SignalDoesNotHideAFailedClose(t *testing.T) {
+	t.Parallel()
+	stopped := func(closeFails bool) error {
+		ctx, signal := context.WithCancel(t.Context())
+		defer signal()
+		c, env := clusterOf(t, 2)[0], defaultEnvironment()
+		if closeFails {
+			env.fs = unclosableFS{env.fs, ctx}
+		}
+		env.sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) { signal(); return send }
+		_, err := startIn(ctx, env, c, zap.NewNop())
+		require.ErrorIs(t, err, context.Canceled)
+		return startFailure(ctx, err, zap.NewNop())
+	}
+	require.NoError(t, stopped(false))
+	require.ErrorContains(t, stopped(true), io.ErrShortWrite.Error())
 }

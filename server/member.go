@@ -82,7 +82,8 @@ type Member struct {
 }
 
 // Start starts a member and returns when clients are served. If it fails, it closes
-// everything that it has opened.
+// everything that it has opened. If that fails too, the error has a method CloseError() error,
+// which returns the result of Close.
 func Start(ctx context.Context, c *Config, logger *zap.Logger) (*Member, error) {
 	return startIn(ctx, defaultEnvironment(), c, logger)
 }
@@ -107,21 +108,40 @@ func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger
 		if why := context.Cause(ctx); why != nil && errors.Is(err, context.Canceled) && !errors.Is(err, why) {
 			err = why
 		}
-		ended := m.Close()
+		closed := m.Close()
 		if errors.Is(err, errs.Stopped) {
 			// The replica has ended on its own: return the cause. Close has returned that cause, unless the
 			// member was removed.
 			if m.replica != nil && errors.Is(m.ended(), errRemoved) {
-				ended = errRemoved
+				err = errRemoved
+			} else if closed != nil {
+				err = closed
 			}
-			if ended != nil {
-				err = ended
-			}
+		}
+		if closed != nil {
+			err = &uncleanStart{cause: err, closed: closed}
 		}
 		return nil, err
 	}
 	return m, nil
 }
+
+// uncleanStart is the error of a start after which Close has failed. The data directory may still be locked.
+type uncleanStart struct{ cause, closed error }
+
+// Error implements error.
+func (e *uncleanStart) Error() string {
+	if errors.Is(e.closed, e.cause) { // Close returns the error of a failed replica, too
+		return e.closed.Error()
+	}
+	return fmt.Sprintf("%v; then the close failed: %v", e.cause, e.closed)
+}
+
+// Unwrap returns the reason why the start has ended.
+func (e *uncleanStart) Unwrap() error { return e.cause }
+
+// CloseError returns the result of Close.
+func (e *uncleanStart) CloseError() error { return e.closed }
 
 func (m *Member) start(ctx context.Context) error {
 	began := time.Now()
