@@ -25,6 +25,9 @@ func (t *tool) explainCommand() *cobra.Command {
 			}
 			return t.run(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				e, err := t.explain(ctx, c, args[0])
+				if err == nil {
+					err = cmd.Context().Err() // explain takes a call that a signal has cut for a refused one
+				}
 				if err != nil {
 					return err
 				}

@@ -99,13 +99,19 @@ its lease there. Other keys of the destination are kept.`,
 		m.rename = *root || m.newPrefix != ""
 		m.bar = t.progress(0, "copied")
 		ctx := cmd.Context()
+		unreached := func(err error) error {
+			if *rev <= 0 {
+				return err // the first copy is missing, so a signal is no normal end
+			}
+			return endedBy(ctx, err)
+		}
 		var err error
 		if m.from, err = t.reach(ctx); err != nil {
-			return endedBy(ctx, err)
+			return unreached(err)
 		}
 		defer m.from.Close()
 		if m.to, err = t.reachOther(ctx, args[0], to); err != nil {
-			return endedBy(ctx, err)
+			return unreached(err)
 		}
 		defer m.to.Close()
 		return t.runMirror(ctx, m, *rev)
@@ -125,6 +131,7 @@ func (t *tool) reachOther(ctx context.Context, endpoint string, d destination) (
 }
 
 // runMirror runs the mirror until it fails or a signal arrives, and periodically prints the number of copied keys.
+// A signal is an error only during the first copy.
 func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 	reporting, stop := context.WithCancel(ctx)
 	var report sync.WaitGroup
@@ -153,7 +160,7 @@ func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 		source := mirrors.NewSyncer(m.from, m.prefix, 0)
 		if err := m.copyAll(ctx, source); err != nil {
 			fmt.Fprintf(t.stderr, "The first copy is incomplete: it has ended after %d keys\n", m.copied.Load())
-			return endedBy(ctx, err)
+			return err
 		}
 		m.next = source.Revision() + 1
 	}

@@ -20,7 +20,8 @@ func TestMirror_ReportsAnInterruptedFirstCopy(t *testing.T) {
 	signalled, cancel := context.WithCancel(t.Context())
 	cancel()
 	var stderr strings.Builder
-	require.NoError(t, (&tool{stderr: &stderr}).runMirror(signalled, &mirror{from: source, bar: &progress{}}, 0))
+	run := &tool{stderr: &stderr}
+	require.ErrorIs(t, run.runMirror(signalled, &mirror{from: source, bar: &progress{}}, 0), context.Canceled)
 	require.Equal(t, "The first copy is incomplete: it has ended after 0 keys\n", stderr.String())
 }
 

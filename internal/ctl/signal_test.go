@@ -7,10 +7,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
@@ -96,10 +98,45 @@ func TestSignal_EndsAReadOfStdin(t *testing.T) {
 
 func TestSignal_EndsTheWaitForAMemberWithoutAnError(t *testing.T) {
 	absent := "unix://" + filepath.Join(t.TempDir(), "s")
-	for _, args := range []string{"lease keep-alive 1", "--user a:b watch k", "--user a:b watch -i", "--user a:b elect -l e", "--user a:b make-mirror " + absent} {
+	for _, args := range []string{"lease keep-alive 1", "--user a:b watch k", "--user a:b watch -i", "--user a:b elect -l e", "--user a:b make-mirror --rev 5 " + absent} {
 		cmd := process("--endpoints " + absent + " --dial-timeout 50ms " + args)
 		signalAfter(t, cmd, "waiting for a member")
 		require.Zero(t, cmd.ProcessState.ExitCode(), args)
+	}
+}
+
+func TestSignal_FailsAMirrorBeforeItsFirstCopy(t *testing.T) {
+	absent := "unix://" + filepath.Join(t.TempDir(), "s")
+	for login, status := range map[string]int{"": exitError, "--user a:b": exitConnection} {
+		cmd := process("--endpoints " + absent + " --dial-timeout 50ms " + login + " make-mirror " + absent)
+		signalAfter(t, cmd, "waiting for a member")
+		require.Equal(t, status, cmd.ProcessState.ExitCode(), login)
+	}
+}
+
+func TestSignal_FailsAnUnfinishedReport(t *testing.T) {
+	for _, args := range []string{"top", "top -n 3", "explain k"} {
+		l, asked := listen(t), make(chan struct{})
+		ask := sync.OnceFunc(func() { close(asked) })
+		fakeMember(t, func(method string) (proto.Message, error) {
+			if method == "Range" {
+				return &etcdserverpb.RangeResponse{Header: header(1)}, nil
+			}
+			ask()
+			<-t.Context().Done()
+			return nil, t.Context().Err()
+		}, l)
+		cmd := process("--dial-timeout 1m --command-timeout 1m --endpoints " + l.Addr().String() + " " + args)
+		require.NoError(t, cmd.Start())
+		done := ended(t, cmd)
+		select {
+		case <-asked:
+			require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+		case <-done:
+			t.Fatalf("%s has ended before the signal", args)
+		}
+		<-done
+		assert.Equal(t, exitError, cmd.ProcessState.ExitCode(), args)
 	}
 }
 

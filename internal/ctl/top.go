@@ -50,7 +50,7 @@ not tell is shown as "-".`,
 		defer c.Close()
 		board := newBoard(t, c, endpoints, *pause)
 		defer board.close()
-		return endedBy(ctx, t.runTop(ctx, board, *count, *pause))
+		return t.runTop(ctx, board, *count, *pause)
 	}
 	return cmd
 }
@@ -58,6 +58,7 @@ not tell is shown as "-".`,
 var errNoMember = errors.New("no member answers")
 
 // runTop shows the table count times. If count is 0, there is no limit on a terminal; other outputs get one table.
+// A signal is an error unless there is no limit.
 func (t *tool) runTop(ctx context.Context, b *board, count int, pause time.Duration) error {
 	live, terminal := t.stdout.(*screen)
 	if !terminal && count == 0 {
@@ -69,12 +70,18 @@ func (t *tool) runTop(ctx context.Context, b *board, count int, pause time.Durat
 	case terminal && !t.global.debug:
 		t.level.SetLevel(zap.FatalLevel) // log lines would shift the table, which shows the errors anyway
 	}
+	signalled := func() error {
+		if count == 0 {
+			return nil
+		}
+		return ctx.Err()
+	}
 	height := 0 // lines of the table that was drawn last
 	for n := 0; ; {
 		began := time.Now()
 		rows := b.look(ctx)
 		if ctx.Err() != nil {
-			return nil
+			return signalled()
 		}
 		wait := pause
 		switch first := b.looks == 1; {
@@ -105,7 +112,7 @@ func (t *tool) runTop(ctx context.Context, b *board, count int, pause time.Durat
 			return nil
 		}
 		if !sleepUntil(ctx, began.Add(wait)) {
-			return nil
+			return signalled()
 		}
 	}
 }
