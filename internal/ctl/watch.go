@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
+	"runtime"
 	"slices"
+	"strconv"
 	"sync"
 	"syscall"
 
@@ -195,9 +198,26 @@ func (t *tool) runForEvent(ctx context.Context, command []string, revision int64
 		fmt.Sprintf("ETCD_WATCH_VALUE=%q", e.Kv.GetValue()))
 	if err := cmd.Run(); err != nil && ctx.Err() == nil {
 		fmt.Fprintf(t.stderr, "command %q error (%v)\n", command, err)
+		if errors.Is(err, syscall.E2BIG) {
+			return fmt.Errorf("the command cannot start for the key %.100q at revision %d: %s", e.Kv.GetKey(), e.Kv.GetModRevision(), exceededLimit(e.Kv))
+		}
 		return said()
 	}
 	return nil
+}
+
+// exceededLimit describes why the system has refused the environment with the key and the value of kv.
+func exceededLimit(kv *client.KeyValue) string {
+	name, raw, quoted := "ETCD_WATCH_VALUE", len(kv.GetValue()), len(strconv.Quote(string(kv.GetValue())))
+	if key := len(strconv.Quote(string(kv.GetKey()))); key > quoted {
+		name, raw, quoted = "ETCD_WATCH_KEY", len(kv.GetKey()), key
+	}
+	size := fmt.Sprintf("%s has %d bytes (%d before quoting)", name, quoted, raw)
+	// Linux limits each variable to 32 pages (MAX_ARG_STRLEN), including its name, "=" and a final zero.
+	if limit := 32*os.Getpagesize() - len(name) - 2; runtime.GOOS == "linux" && quoted > limit {
+		return fmt.Sprintf("%s, and the limit of the system is %d", size, limit)
+	}
+	return size + ", and the arguments and variables together exceed the limit of the system (getconf ARG_MAX)"
 }
 
 func (t *tool) shownWatch(r *client.WatchResponse) shown {
