@@ -257,6 +257,23 @@ func (l engineLogger) Errorf(format string, args ...any) {
 	}
 }
 
-func (l engineLogger) Fatalf(format string, args ...any) { l.store.fatal(fmt.Errorf(format, args...)) }
+func (l engineLogger) Fatalf(format string, args ...any) {
+	err := &engineFailure{text: fmt.Sprintf(format, args...)}
+	for _, arg := range args {
+		if cause, ok := arg.(error); ok {
+			err.cause = cause
+		}
+	}
+	l.store.fatal(err)
+}
+
+// engineFailure is a message of the engine's Fatalf. The engine formats the cause with %v, which would hide it from errors.Is.
+type engineFailure struct {
+	text  string
+	cause error
+}
+
+func (e *engineFailure) Error() string { return e.text }
+func (e *engineFailure) Unwrap() error { return e.cause }
 
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

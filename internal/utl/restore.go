@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -197,7 +196,7 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 		return fmt.Errorf("--data-dir %q is not empty any more: another process has made data there", r.dataDir)
 	case empty && err != nil:
 		err = errors.Join(err, clean(r.dataDir), clean(r.walDir))
-	case begun && err != nil && strings.Contains(err.Error(), syscall.ENOSPC.Error()): // the engine may keep only the text
+	case begun && errors.Is(err, syscall.ENOSPC):
 		err = errors.Join(err, clean(r.dataDir)) // no store was opened, so no log was written
 	default:
 		return err
