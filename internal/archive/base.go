@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/internal/store"
 )
 
 // BaseDue reports whether a base has to be made now. If so, the caller must call AddBase. BaseDue must not
@@ -62,7 +63,7 @@ func (w *Writer) base(stop <-chan struct{}) error {
 	}
 	index, revision := s.Position()
 	path := w.o.FS.PathJoin(w.o.Dir, baseName(index, revision, w.o.Now()))
-	if err := errors.Join(w.save(s, path, stop), s.Close()); err != nil {
+	if err := store.Join(w.save(s, path, stop), s.Close()); err != nil {
 		return errors.Join(err, w.o.FS.RemoveAll(path+partSuffix))
 	}
 	w.o.Logger.Info("added a base to the archive", zap.String("path", path), zap.Int64("revision", revision))

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/internal/machine"
+	"etcd.alt/internal/store"
 	"etcd.alt/test/sim/disk"
 )
 
@@ -266,4 +268,21 @@ func TestRestore_ReturnsTheErrorOfARead(t *testing.T) {
 	})
 	_, err := Restore(fs, "archive", Moment{Revision: 1}, "scratch", io.Discard)
 	require.ErrorIs(t, err, syscall.EIO)
+}
+
+func TestReplay_NamesAFullDiskOnce(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, 1)
+	require.NoError(t, w.Write())
+	h.base(fs)
+	w.Close()
+	_, err := Replay(fs, "archive", Moment{Revision: 1}, "scratch", func(s *store.Store, _ *machine.View) error {
+		b := s.NewBatch()
+		b.SetMeta("name", []byte("value"))
+		require.NoError(t, b.Commit())
+		fs.SetCapacity(fs.Used())
+		return s.Flush()
+	})
+	require.ErrorIs(t, err, syscall.ENOSPC)
+	require.Equal(t, 1, strings.Count(err.Error(), syscall.ENOSPC.Error()), "%v", err)
 }

@@ -161,7 +161,7 @@ func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.St
 		r = Restored{Revision: v.Keys.Revision, Index: v.Applied, Time: p.last, Unread: p.unread, SetBack: p.setBack}
 		r.Unknown = p.unknownTimes()
 	}
-	if err = errors.Join(err, s.Close()); err != nil {
+	if err = store.Join(err, s.Close()); err != nil {
 		return Restored{}, err
 	}
 	return r, nil

@@ -17,6 +17,7 @@ import (
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/space"
 	"etcd.alt/internal/space/free"
+	"etcd.alt/internal/store"
 	"etcd.alt/internal/upstream"
 	"etcd.alt/internal/wal"
 )
@@ -57,7 +58,7 @@ func ToUpstream(o Options, target string) (err error) {
 	began := time.Now()
 	c.Logger.Info("converting the data for upstream's etcd", zap.String("data-dir", c.Path), zap.String("version", target))
 	err = c.writeUpstream(d, target)
-	if err = errors.Join(err, d.Log.Close(), d.Close()); err != nil {
+	if err = store.Join(err, d.Log.Close(), d.Close()); err != nil {
 		return errors.Join(err, c.FS.RemoveAll(c.path(makingDir)))
 	}
 	c.Logger.Info("converted the data for upstream's etcd", zap.Duration("took", time.Since(began)))

@@ -47,9 +47,9 @@ func (d *Data) CopyContext() context.Context { return d.copies }
 
 // Close closes the store of the copy and deletes it. It also returns the error of any read that
 // has found damage.
-func (c *Copy) Close() error { return errors.Join(c.closeStore(), c.remove()) }
+func (c *Copy) Close() error { return store.Join(c.closeStore(), c.remove()) }
 
-func (c *Copy) closeStore() error { return errors.Join(c.Store.Close(), c.fatal) }
+func (c *Copy) closeStore() error { return store.Join(c.Store.Close(), c.fatal) }
 
 func (c *Copy) remove() error { return c.data.remove(c.dir) }
 
@@ -85,7 +85,7 @@ func (c *Copy) make(ctx context.Context) error {
 		err = fmt.Errorf("datadir: the manifest in %s is damaged: its copy ends at entry %d, the store at %d", from.Dir(), c.Applied.Index, least.Index)
 	}
 	if err != nil {
-		return errors.Join(err, c.closeStore())
+		return store.Join(err, c.closeStore())
 	}
 	return nil
 }

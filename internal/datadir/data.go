@@ -125,7 +125,7 @@ func (d *Data) Store() *store.Store { return d.store.Load() }
 // received.
 func (d *Data) Close() error {
 	d.snapshots.deleting.Wait()
-	return errors.Join(d.dropReceived(), d.Store().Close(), d.directory.unlock())
+	return store.Join(d.dropReceived(), d.Store().Close(), d.directory.unlock())
 }
 
 func (d *Data) open(o *Options) error {
@@ -161,11 +161,11 @@ func (d *Data) open(o *Options) error {
 	d.store.Store(s)
 	if err = d.openLog(o); err == nil {
 		if err = d.directory.markLog(); err != nil {
-			err = errors.Join(err, d.Log.Close())
+			err = store.Join(err, d.Log.Close())
 		}
 	}
 	if err != nil {
-		return errors.Join(err, s.Close())
+		return store.Join(err, s.Close())
 	}
 	d.directory.markUsed()
 	return nil
@@ -323,13 +323,13 @@ func makeStore(o store.Options, id store.Identity, fill func(*store.Store) (stor
 		var a store.Applied
 		if a, err = fill(s); err != nil {
 			b.Discard()
-			return from, errors.Join(err, s.Close())
+			return from, store.Join(err, s.Close())
 		}
 		b.SetApplied(a)
 		from = wal.Position{Index: a.Index, Term: a.Term}
 	}
 	err = b.Commit()
-	return from, errors.Join(err, s.Close()) // Close flushes
+	return from, store.Join(err, s.Close()) // Close flushes
 }
 
 // makeLog makes the log of a member of a new cluster, or the empty log of a joining member.
@@ -347,7 +347,7 @@ func makeLog(o wal.Options, entries []*raftpb.Entry) error {
 	if err == nil {
 		err = l.Sync()
 	}
-	return errors.Join(err, l.Close())
+	return store.Join(err, l.Close())
 }
 
 // continueLog makes the log for an imported state; see Beginning.Fill.
@@ -365,5 +365,5 @@ func continueLog(o wal.Options, from wal.Position, begin *Beginning) error {
 	if err == nil {
 		err = l.Sync()
 	}
-	return errors.Join(err, l.Close())
+	return store.Join(err, l.Close())
 }

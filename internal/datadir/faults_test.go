@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/member"
@@ -156,4 +158,37 @@ func TestOpen_BelowAReadOnlyFileSystem(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, refused)
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}
+
+// A store or a log that has failed returns the same error again when it is closed.
+func TestOpen_NamesTheCauseOfAFailureOnce(t *testing.T) {
+	fill := func(s *store.Store) (store.Applied, error) {
+		if err := s.Flush(); err != nil {
+			return store.Applied{}, err
+		}
+		b := s.NewBatch()
+		b.SetMeta("name", []byte("value"))
+		if err := b.Commit(); err != nil {
+			return store.Applied{}, err
+		}
+		return store.Applied{Index: 1, Term: 1}, s.Flush()
+	}
+	for _, fill := range []func(*store.Store) (store.Applied, error){nil, fill} {
+		for calls, failed := 0, true; failed; calls++ {
+			fs := disk.New()
+			o := faultyOptions(fs, 1)
+			o.Store.MemTableBytes = 1 << 20
+			begin, err := o.Begin()
+			require.NoError(t, err)
+			begin.Fill = fill
+			o.Begin = func() (Beginning, error) { return begin, nil }
+			hit := failFrom(fs, calls, false)
+			d, err := Open(o)
+			if failed = hit(); err == nil {
+				require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+			} else {
+				assert.Equal(t, 1, strings.Count(err.Error(), syscall.EIO.Error()), "%v", err)
+			}
+		}
+	}
 }

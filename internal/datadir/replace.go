@@ -71,7 +71,7 @@ func (d *Data) Replace(index, term uint64) error {
 	}
 	old, err := d.Switch(in)
 	if err != nil {
-		return errors.Join(err, in.Store.Close())
+		return store.Join(err, in.Store.Close())
 	}
 	return old.Close() // the next start deletes it
 }

@@ -99,7 +99,7 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, fail
 		err = from.CopyToFormat2(d.copies, dir, adapt)
 	}
 	var a *archive
-	if err = errors.Join(err, from.Close()); err == nil {
+	if err = store.Join(err, from.Close()); err == nil {
 		a, err = newArchive(d.directory.fs, dir)
 	}
 	if err != nil {
@@ -239,7 +239,7 @@ func (d *Data) fill(dir string, write func(*store.Store) error) error {
 	if err = b.Commit(); err == nil {
 		err = write(s)
 	}
-	return errors.Join(err, s.Close())
+	return store.Join(err, s.Close())
 }
 
 // receivedPrefix returns the beginning of the name of each store that is received at (index, term).
@@ -318,7 +318,7 @@ func (d *Data) Drop(index, term uint64, failed func(error)) {
 }
 
 func (d *Data) drop(in *received) error {
-	return errors.Join(in.store.Close(), d.remove(d.directory.file(in.name)))
+	return store.Join(in.store.Close(), d.remove(d.directory.file(in.name)))
 }
 
 // dropReceived deletes all received stores that were not used.
@@ -356,7 +356,7 @@ func (d *Data) receive(in *received, make func(dir string) error) error {
 		err = d.directory.syncDir(d.directory.home)
 	}
 	if err != nil {
-		return errors.Join(err, in.store.Close())
+		return store.Join(err, in.store.Close())
 	}
 	return nil
 }

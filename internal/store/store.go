@@ -317,7 +317,7 @@ func (s *Store) Close() error {
 	}
 	var failed error
 	if dead := s.await(func() { failed = s.closeFiles(!s.opts.ReadOnly) }); dead != nil {
-		return errors.Join(err, dead)
+		return Join(err, dead)
 	}
 	s.die(errors.New("closed"), false)
 	return errors.Join(err, failed)
@@ -326,7 +326,7 @@ func (s *Store) Close() error {
 // closeDead is Close for a dead store.
 func (s *Store) closeDead() error {
 	if s.damaged.CompareAndSwap(true, false) {
-		return errors.Join(s.alive(), s.abandon())
+		return Join(s.alive(), s.abandon())
 	}
 	return s.alive()
 }

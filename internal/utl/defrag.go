@@ -14,6 +14,7 @@ import (
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/space"
+	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
 )
 
@@ -40,7 +41,7 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, d.Log.Close(), d.Close()) }()
+	defer func() { err = store.Join(err, d.Log.Close(), d.Close()) }()
 	before, err := d.Store().DiskBytes()
 	if err != nil {
 		return err

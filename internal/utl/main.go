@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -59,20 +58,8 @@ func Main(args []string, stdout, stderr io.Writer) int {
 	if f := (*failure)(nil); errors.As(err, &f) {
 		status, hint = f.status, ""
 	}
-	fmt.Fprintf(stderr, "Error: %s\n%s", withoutRepeats(err), hint)
+	fmt.Fprintf(stderr, "Error: %s\n%s", err, hint)
 	return status
-}
-
-// withoutRepeats returns the text of err without the lines that repeat the cause of an earlier line. A store that has failed
-// returns the same cause again when it is closed.
-func withoutRepeats(err error) string {
-	var lines []string
-	for line := range strings.SplitSeq(err.Error(), "\n") {
-		if !slices.ContainsFunc(lines, func(earlier string) bool { return earlier == line || strings.HasSuffix(earlier, ": "+line) }) {
-			lines = append(lines, line)
-		}
-	}
-	return strings.Join(lines, "\n")
 }
 
 // refuseUnknown returns an error if args names an unknown subcommand of a group. Without this check, Cobra would print

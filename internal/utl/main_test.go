@@ -3,7 +3,6 @@ package utl
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -31,10 +30,4 @@ func TestOutput_ReportsAFailedWrite(t *testing.T) {
 		require.Equal(t, exitError, Main([]string{"snapshot", "status", file, "-w", format}, fullDisk{}, &errs), format)
 		require.Equal(t, "Error: no space left on device\n", errs.String(), format)
 	}
-}
-
-func TestErrors_HaveEachCauseOnce(t *testing.T) {
-	dead := errors.New("store: the engine has failed: no space left on device")
-	err := errors.Join(fmt.Errorf("backup.db: %w", dead), dead, errors.New("remove: busy"))
-	require.Equal(t, "backup.db: "+dead.Error()+"\nremove: busy", withoutRepeats(err))
 }
