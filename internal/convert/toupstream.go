@@ -48,6 +48,7 @@ func ToUpstream(o Options, target string) (err error) {
 	defer func() { err = errors.Join(err, held.lock.Close()) }()
 	d, err := datadir.Open(datadir.Options{
 		FS: held, Path: c.Path, Log: c.Log, WAL: wal.Options{Salt: rand.Uint64()},
+		KeptEntries: 1, // applied entries are not needed
 		Begin: func() (datadir.Beginning, error) {
 			return datadir.Beginning{}, errors.New("there is no data of this program")
 		},

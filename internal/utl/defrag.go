@@ -93,6 +93,7 @@ func (t *tool) openMember(dir, log string) (d *datadir.Data, err error) {
 	err = t.whenStopped(func() (err error) {
 		d, err = datadir.Open(datadir.Options{
 			FS: vfs.Default, Path: dir, Log: log, WAL: wal.Options{Salt: rand.Uint64()},
+			KeptEntries: 1, // applied entries are not needed
 			// On a full disk, Look deletes the reserve.
 			Locked: func() { space.New(space.Options{FS: vfs.Default, Data: dir, Log: dir}).Look(0) },
 			Begin: func() (datadir.Beginning, error) {

@@ -3,14 +3,18 @@ package utl
 import (
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/space"
+	"etcd.alt/internal/wal"
 	"etcd.alt/test/smalldisk"
 )
 
@@ -81,4 +85,29 @@ func TestDefrag_DeletesTheReserveOnAFullDisk(t *testing.T) {
 		run(t, 0, "defrag", "--data-dir", dir)
 		require.NoFileExists(t, reserve)
 	})
+}
+
+func TestCommands_KeepNoAppliedEntriesInMemory(t *testing.T) {
+	const entries, entryBytes = 64, 512 << 10
+	dir := filepath.Join(t.TempDir(), "data")
+	run(t, 0, "snapshot", "restore", snapshot(t), "--data-dir", dir)
+	withKeys(t, dir, func(d *datadir.Data, _ *mvcc.Update) {
+		applied, data := d.Applied, make([]byte, entryBytes)
+		for range entries {
+			applied.Index++
+			entry := &raftpb.Entry{Term: &applied.Term, Index: &applied.Index, Data: data}
+			require.NoError(t, d.Log.Append(wal.Batch{Entries: []*raftpb.Entry{entry}}))
+			require.NoError(t, d.Log.Sync())
+		}
+		b := d.Store().NewBatch()
+		b.SetApplied(applied)
+		require.NoError(t, b.Commit())
+	})
+	for _, command := range [][]string{{"defrag"}, {"migrate", "--to-upstream"}} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		run(t, 0, append(command, "--data-dir", dir)...)
+		runtime.ReadMemStats(&after)
+		assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(entries*entryBytes), command)
+	}
 }
