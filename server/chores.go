@@ -128,7 +128,7 @@ func (m *Member) rewrite(done *uint64, ticks <-chan time.Time) {
 	}
 }
 
-// look measures the free disk space.
+// look measures the free disk space. It also renews the size of the store that Status and the metrics report.
 func (m *Member) look() {
 	stored, err := m.state.DiskBytes()
 	if err != nil {

@@ -9,9 +9,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
@@ -278,6 +282,45 @@ func TestMetrics_Extensive(t *testing.T) {
 		}
 	}
 	t.Fatal("there is no histogram of Put")
+}
+
+// The storage engine reports its size under a lock that it holds while it syncs its manifest.
+func TestMetricsAndStatus_AnswerWhileTheDiskHangs(t *testing.T) {
+	t.Parallel()
+	var hang atomic.Bool
+	hanging, resume := make(chan struct{}), make(chan struct{})
+	m := startWith(t, testConfig(t), onDisk(errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileSync && strings.Contains(op.Path, "MANIFEST") && hang.CompareAndSwap(true, false) {
+			close(hanging)
+			<-resume
+		}
+		return nil
+	}))))
+	defer m.Close()
+	open := sync.OnceFunc(func() { close(resume) })
+	defer open()
+	const files = "etcd_mvcc_db_files_size_in_bytes"
+	url, conn := "http://"+m.ClientAddresses()[0].String(), dial(t, m)
+	before := value(t, scrape(t, url), files)
+
+	require.NoError(t, put(t, conn, "k", 100<<10))
+	hang.Store(true)
+	require.NoError(t, m.state.Data.Store().StartFlush())
+	<-hanging
+	rescue := time.AfterFunc(time.Minute, open)
+	families := scrape(t, url)
+	require.Equal(t, 1.0, value(t, families, "etcd_mvcc_put_total"))
+	during := value(t, families, files)
+	require.Greater(t, during, before+100<<10, "the segments are flushed before the manifest")
+	status, err := call[etcdserverpb.StatusResponse](t, conn, "Maintenance/Status", &etcdserverpb.StatusRequest{})
+	require.NoError(t, err)
+	require.EqualValues(t, during, status.DbSize)
+	require.True(t, rescue.Stop(), "a call has waited for the disk")
+
+	open()
+	for deadline := time.Now().Add(time.Minute); value(t, scrape(t, url), files) == during; time.Sleep(10 * time.Millisecond) {
+		require.True(t, time.Now().Before(deadline), "the new table is not counted")
+	}
 }
 
 // raw is a codec of messages that are bytes.

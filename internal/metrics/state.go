@@ -105,8 +105,6 @@ func (s *membership) Collect(to chan<- prometheus.Metric) {
 	for _, a := range g.Alarms {
 		one(descAlarm, hex(a.MemberID), a.Type.String())
 	}
-	if g.DiskErr == nil { // one missing family is better than a failed scrape
-		to <- prometheus.MustNewConstMetric(descSize, prometheus.GaugeValue, max(float64(g.DiskBytes), float64(g.InUse)))
-		to <- prometheus.MustNewConstMetric(descFiles, prometheus.GaugeValue, float64(g.DiskBytes))
-	}
+	set(to, descSize, max(float64(g.DiskBytes), float64(g.InUse)))
+	set(to, descFiles, float64(g.DiskBytes))
 }

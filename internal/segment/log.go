@@ -106,10 +106,11 @@ func (l *Log) Pending() int64 { return l.pending.Load() }
 
 // Bytes returns the size of the segments on disk, without their indexes and footers.
 func (l *Log) Bytes() (n int64) {
-	s := l.hold()
-	defer s.drop()
-	for i := range s.parts {
-		n += s.parts[i].end
+	l.mu.RLock()
+	parts := l.mu.now.parts // without hold, because the last drop of a set closes files
+	l.mu.RUnlock()
+	for i := range parts {
+		n += parts[i].end
 	}
 	return n
 }

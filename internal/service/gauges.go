@@ -29,13 +29,11 @@ type Gauges struct {
 	Keys                int    // number of keys that exist at Revision
 	InUse, Quota        int64  // bytes of records that are not compacted, and their limit; a quota of 0 means none
 	Alarms              []member.Alarm
-	LowSpace            bool // writes are refused because the disk is nearly full
-	// DiskBytes is the size of the store's files. DiskErr is the error of reading it.
-	DiskBytes uint64
-	DiskErr   error
+	LowSpace            bool   // writes are refused because the disk is nearly full
+	DiskBytes           uint64 // the size of the store's files
 }
 
-// Gauges returns the current values. It reads the disk, so it is not for frequent calls.
+// Gauges returns the current values. It does not wait for the disk, because alerts about a slow disk depend on it.
 func (s *Service) Gauges() Gauges {
 	view := s.c.Machine.View()
 	g := Gauges{
@@ -61,6 +59,6 @@ func (s *Service) Gauges() Gauges {
 	}
 	g.ProposalsPending, g.ProposalsFailed = s.c.Replica.Proposals()
 	g.Promoted, g.PromotionsRefused = s.promotions.read()
-	g.DiskBytes, g.DiskErr = s.c.Machine.DiskBytes()
+	g.DiskBytes = s.c.Machine.KnownBytes()
 	return g
 }

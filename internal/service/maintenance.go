@@ -12,27 +12,17 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// status serves Maintenance.Status. It answers on a worker, because the size of the data is read from the disk.
+// status serves Maintenance.Status. It needs neither the disk nor a worker, so it also answers while the disk hangs.
 func (s *Service) status(c *rpc.Call) {
 	var r etcdserverpb.StatusRequest
 	if !decode(c, &r) {
-		return
-	}
-	c.Keep()
-	s.workers.do(c, func() { s.answerStatus(c) })
-}
-
-func (s *Service) answerStatus(c *rpc.Call) {
-	size, err := s.c.Machine.DiskBytes()
-	if err != nil {
-		fail(c, err)
 		return
 	}
 	view, raft := s.c.Machine.View(), s.c.Replica.Status()
 	res := &etcdserverpb.StatusResponse{
 		Header:           s.protoHeader(view.Keys.Revision),
 		Version:          s.c.Version,
-		DbSize:           max(int64(size), inUse(view)),
+		DbSize:           max(int64(s.c.Machine.KnownBytes()), inUse(view)),
 		DbSizeInUse:      inUse(view),
 		DbSizeQuota:      max(int64(s.c.Quota), 0),
 		Leader:           raft.Leader,

@@ -93,7 +93,10 @@ func (s *State) Close() error {
 	return s.Data.Close()
 }
 
-// DiskBytes returns the size of the store on disk.
+// KnownBytes is store.Store.KnownBytes for the store in force. A member calls DiskBytes several times a second.
+func (s *State) KnownBytes() uint64 { return s.Data.Store().KnownBytes() }
+
+// DiskBytes is store.Store.DiskBytes for the store in force.
 func (s *State) DiskBytes() (uint64, error) {
 	for {
 		if n, err := s.Data.Store().DiskBytes(); !errors.Is(err, store.ErrReplaced) {

@@ -38,6 +38,8 @@ type Store struct {
 	flushes  atomic.Uint64         // the number of flushes that have ended
 	flushErr atomic.Pointer[error] // the result of the last flush
 
+	engineBytes atomic.Uint64 // the size of the engine's files; see KnownBytes
+
 	death struct {
 		sync.Once
 		signal chan struct{} // closed once err is set
@@ -108,6 +110,7 @@ func (s *Store) open() error {
 		return errors.Join(err, db.Close())
 	}
 	s.measure()
+	s.measureEngine()
 	return nil
 }
 
@@ -272,32 +275,6 @@ func (s *Store) Compact() error {
 		return fmt.Errorf("store: compact: %w", err)
 	}
 	return s.checkRewrite(errors.Join(s.records.Seal(), s.tidy()))
-}
-
-// DiskBytes returns the bytes of the store's files.
-func (s *Store) DiskBytes() (uint64, error) {
-	var bytes uint64
-	if err := s.await(func() { bytes = s.db.Metrics().DiskSpaceUsage() + uint64(s.records.Bytes()) }); err != nil {
-		return 0, err
-	}
-	return bytes, nil
-}
-
-// Work has the bytes of tables that the engine has written since Open.
-type Work struct{ Flushed, Compacted, Moved uint64 }
-
-// Work returns the engine's write counters, or zeros if the store is dead.
-func (s *Store) Work() (w Work) {
-	var m *pebble.Metrics
-	if s.await(func() { m = s.db.Metrics() }) != nil {
-		return w
-	}
-	for _, level := range m.Levels {
-		w.Flushed += level.TableBytesFlushed
-		w.Compacted += level.TableBytesCompacted
-		w.Moved += level.TableBytesMoved
-	}
-	return w
 }
 
 // Close flushes and closes the store. All cursors must be closed first. If the store is dead, Close returns the reason,
