@@ -42,13 +42,14 @@ func (l *Log) begin(h segmentHeader) error {
 		return err
 	}
 	// After an error from here on, the contents of the disk are unknown.
-	if err := l.sync(s.file); err != nil {
-		return l.fail(err)
+	if err = l.sync(s.file); err == nil {
+		err = l.opts.FS.Rename(s.path, l.path(h.id))
 	}
-	if err := l.opts.FS.Rename(s.path, l.path(h.id)); err != nil {
-		return l.fail(err)
+	if err == nil {
+		err = l.sync(l.dir)
 	}
-	if err := l.sync(l.dir); err != nil {
+	if err != nil {
+		_ = s.file.Close() // err is the cause
 		return l.fail(err)
 	}
 	if l.active != nil {

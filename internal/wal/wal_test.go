@@ -3,10 +3,13 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"io"
+	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/vfstest"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -386,7 +389,10 @@ func TestOnARealDisk(t *testing.T) {
 // The new segment records where the old one ends. After another batch in the old one, Open would refuse the log.
 func TestAppend_FailedSyncOfTheDirectoryIsFinal(t *testing.T) {
 	fs := disk.New()
-	l, err := Create(testOptions(fs), Position{}, nil)
+	o := testOptions(fs)
+	var listOpen func(io.Writer)
+	o.FS, listOpen = vfstest.WithOpenFileTracking(fs)
+	l, err := Create(o, Position{}, nil)
 	require.NoError(t, err)
 	appendSynced(t, l, Batch{Entries: entries(1, 1, 1)})
 	fs.Inject(func(op disk.Op, _ string) error {
@@ -399,6 +405,9 @@ func TestAppend_FailedSyncOfTheDirectoryIsFinal(t *testing.T) {
 	fs.Inject(nil)
 	require.ErrorIs(t, l.Append(Batch{Entries: entries(2, 2, 1)}), syscall.EIO)
 	require.ErrorIs(t, l.Close(), syscall.EIO)
+	var open strings.Builder
+	listOpen(&open)
+	require.Empty(t, open.String())
 
 	_, r, err := Open(testOptions(fs))
 	require.NoError(t, err)
