@@ -208,7 +208,7 @@ func (d *Data) openLog(o *Options) error {
 	}
 	if err != nil {
 		err = d.blameManifest(fmt.Errorf("%s and %s do not belong together: %w", o.Store.Dir, o.Log, err))
-		return errors.Join(err, d.Log.Close())
+		return store.Join(err, d.Log.Close())
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func (s *Store) CopyToFormat2(ctx context.Context, dir string, adapt func(*Store
 	if err = s.copyTo(ctx, to); err == nil && adapt != nil {
 		err = adapt(to)
 	}
-	if err := errors.Join(err, to.Close()); err != nil {
+	if err := Join(err, to.Close()); err != nil {
 		return fmt.Errorf("store: copy %s to format 2: %w", s.opts.Dir, err)
 	}
 	return nil

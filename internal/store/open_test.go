@@ -1,22 +1,17 @@
 package store
 
 import (
-	"errors"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs/vfstest"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/test/sim/disk"
 )
 
-// failOpens makes Open fail at each of its writes in turn, for a new store, an existing one and one of format 2. The disk
-// stays full from that write on. check receives the disk with room again, the error, and the files that are still open.
-func failOpens(t *testing.T, check func(t *testing.T, fs *disk.FS, err error, files string)) {
+// Open fails at each of its writes in turn. The disk stays full from that write on.
+func TestOpen_ReturnsTheErrorOfAFullDisk(t *testing.T) {
 	for name, before := range map[string]*Options{"new": nil, "existing": {}, "format 2": {InEngine: true}} {
 		t.Run(name, func(t *testing.T) {
 			start := disk.New()
@@ -35,23 +30,29 @@ func failOpens(t *testing.T, check func(t *testing.T, fs *disk.FS, err error, fi
 					}
 					return nil
 				})
-				tracked, list := vfstest.WithOpenFileTracking(fs)
-				s, err := Open(Options{FS: tracked, Dir: testDir, MemTableBytes: 1 << 20, DisableAutomaticCompactions: true})
+				s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20, DisableAutomaticCompactions: true})
 				fs.Inject(nil)
 				if err == nil {
+					require.NotZero(t, writes)
 					require.NoError(t, s.Close())
 					return
 				}
-				var files strings.Builder
-				list(&files)
-				check(t, fs, err, files.String())
+				require.ErrorIs(t, err, syscall.ENOSPC)
 			}
 		})
 	}
 }
 
-func TestOpen_ReturnsTheErrorOfAFullDisk(t *testing.T) {
-	failOpens(t, func(t *testing.T, _ *disk.FS, err error, _ string) {
-		assert.True(t, errors.Is(err, syscall.ENOSPC), "%v", err)
-	})
+func TestOpen_ClosesADamagedStoreBeforeItReturns(t *testing.T) {
+	fs := disk.New()
+	s := open(t, fs)
+	put(t, s, 1, "a")
+	require.NoError(t, s.Close())
+	for _, path := range tables(t, fs, testDir) {
+		require.NoError(t, fs.Flip(path, 10, 1))
+	}
+	for range 20 { // each attempt needs the lock of the one before
+		_, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20, DisableAutomaticCompactions: true})
+		require.ErrorContains(t, err, tableSuffix+" is damaged")
+	}
 }

@@ -53,7 +53,7 @@ type Store struct {
 // Open opens the store in o.Dir, or creates it. It checks the version of the format. The caller
 // checks with Identity whether the store belongs to this member. The engine locks the directory
 // against other processes. If the engine finds damage meanwhile, Open returns an error with the
-// name of the file.
+// name of the file. If the engine fails to write, its files and its lock may stay open until the process ends.
 func Open(o Options) (*Store, error) {
 	s := &Store{opts: o.withDefaults()}
 	s.records = segment.New(segment.Options{
@@ -69,9 +69,12 @@ func Open(o Options) (*Store, error) {
 	case err = <-opened:
 		if dead := s.alive(); dead != nil && err == nil {
 			err = errors.Join(dead, s.abandon())
+		} else if dead != nil {
+			err = dead // it names the damaged file
 		}
-	case <-s.death.signal:
+	case <-s.failed:
 		// The engine may hold its locks for ever, so that open never returns. If it returns, the store is closed.
+		<-s.death.signal
 		err = s.death.err
 		go func() {
 			if <-opened == nil {
