@@ -1,16 +1,19 @@
 package server
 
 import (
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 )
 
@@ -94,4 +97,34 @@ func TestCompact_DoesNotWaitForAnUnreadReply(t *testing.T) {
 	require.NoError(t, put(t, conn, "other", 1))
 	_, err = call[etcdserverpb.CompactionResponse](t, conn, "KV/Compact", &etcdserverpb.CompactionRequest{Revision: m.state.View().Keys.Revision, Physical: true})
 	require.NoError(t, err)
+}
+
+// The raft loop of a sole member syncs the log itself, so a disk that hangs stops that loop.
+func TestCalls_TimeOutWhileTheDiskHangs(t *testing.T) {
+	t.Parallel()
+	var hang atomic.Bool
+	hanging, resume := make(chan struct{}), make(chan struct{})
+	m := startWith(t, testConfig(t), onDisk(errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileSyncData && filepath.Base(filepath.Dir(op.Path)) == "wal" && hang.CompareAndSwap(true, false) {
+			close(hanging)
+			<-resume
+		}
+		return nil
+	}))))
+	open := sync.OnceFunc(func() { close(resume) })
+	defer open()
+	conn := dial(t, m)
+	require.NoError(t, put(t, conn, "before", 1))
+
+	hang.Store(true)
+	puts := make(chan error, 2)
+	go func() { puts <- put(t, conn, "in the log", 1) }()
+	<-hanging
+	go func() { puts <- put(t, conn, "behind it", 1) }()
+	for range cap(puts) {
+		require.ErrorContains(t, <-puts, errs.Timeout.Error())
+	}
+
+	open()
+	require.NoError(t, put(t, conn, "after", 1))
 }

@@ -15,8 +15,8 @@ type Config struct {
 	Node  *raft.Node
 	Log   *wal.Log
 	State State
-	// OnAnswered is called after callers have been answered, on the goroutine of the loop or of
-	// the apply stage. Use it to flush buffered replies.
+	// OnAnswered is called after callers have been answered, on the goroutine of the loop, of
+	// the apply stage or of Tick. Use it to flush buffered replies.
 	OnAnswered func()
 	// Now returns the time since some fixed moment.
 	Now func() time.Duration

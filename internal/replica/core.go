@@ -41,7 +41,7 @@ type Core struct {
 	pause     pause
 	tenure    tenure // of the current term
 	orphans   tenure // of a leader that has failed, until its proposals are answered
-	ledSince  int64  // tick at which the present leader was first seen in its term
+	ledSince  int64  // inbox.elapsed when the present leader was first seen in its term
 	reads     reads
 
 	appends  appends
@@ -208,19 +208,17 @@ func (r *Core) step() error {
 	default:
 		node.Transfer(r.in.transfer)
 	}
-	if r.in.ticks > 0 {
-		if err := r.tick(); err != nil {
-			return err
-		}
-	}
 	if len(r.in.proposals) > 0 {
 		r.propose()
 		clear(r.in.proposals)
 		r.in.proposals = r.in.proposals[:0]
 	}
-	r.reads.add(r.in.reads, r.now+r.c.RequestTicks)
+	r.reads.add(r.in.reads)
 	clear(r.in.reads)
 	r.in.reads = r.in.reads[:0]
+	if r.in.ticked {
+		return r.tick() // last, because it may write the log, and expireIfStalled cannot reach the requests in r.in
+	}
 	return nil
 }
 
@@ -288,11 +286,8 @@ func (r *Core) tick() error {
 	r.c.Node.Tick()
 	r.ticks.Store(r.now)
 	r.expireOrphans()
-	r.calls.expire(r.now, r.timedOut)
-	for _, p := range r.inbox.expired(r.now) {
-		r.calls.abort(p.caller, r.timedOut(p.deadline))
-	}
 	r.reads.tick(r.now)
+	r.expire(r.in.elapsed, r.timedOut)
 	if err := r.upkeep(); err != nil {
 		return err
 	}
@@ -319,8 +314,8 @@ func (r *Core) Finish(failed bool) error {
 	for _, p := range append(r.in.proposals, proposals...) {
 		r.calls.abort(p.caller, errs.Stopped)
 	}
-	for _, c := range append(r.in.reads, readers...) {
-		c.Done(nil, errs.Stopped)
+	for _, rd := range append(r.in.reads, readers...) {
+		rd.caller.Done(nil, errs.Stopped)
 	}
 	r.calls.fail(errs.Stopped)
 	r.reads.fail(errs.Stopped)

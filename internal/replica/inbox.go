@@ -45,7 +45,7 @@ type proposal struct {
 	retried  bool         // a leader has rejected the change, so later proposals may have passed it
 	allowed  func() error // returns an error if the change is not allowed now; may be nil
 	term     uint64       // the term in which this member must lead to propose it; 0 for any
-	deadline int64        // tick of its timeout
+	deadline int64        // see inbox.elapsed
 }
 
 // inbox has everything that waits for the loop. Any goroutine may add to it; the loop takes everything at once,
@@ -55,13 +55,14 @@ type inbox struct {
 		sync.Mutex
 		proposals []proposal
 		bytes     int
-		reads     []Caller
+		reads     []reader
 		messages  []*raftpb.Message
 		size      int      // of messages, in bytes
 		lost      []uint64 // members that messages were lost to
 		transfer  uint64   // the next leader; 0 for no transfer
-		ticks     int
-		now       int64 // ticks so far, as of the loop
+		ticks     int64    // since the loop has last taken the inbox
+		// elapsed counts all ticks, also those that the loop has missed. The deadlines of requests are on this clock.
+		elapsed   int64
 		appended  []*raft.Append
 		took      time.Duration // duration of the last sync for appended
 		applied   []finished
@@ -110,7 +111,7 @@ func (b *inbox) propose(p proposal, patience int64) error {
 	if len(b.mu.proposals) >= maxQueuedProposals || b.mu.bytes+len(p.data) > maxQueuedBytes {
 		return errs.TooManyRequests
 	}
-	p.deadline = b.mu.now + patience
+	p.deadline = b.mu.elapsed + patience
 	b.mu.proposals = append(b.mu.proposals, p)
 	b.mu.bytes += len(p.data)
 	b.unannounced.Store(true)
@@ -124,7 +125,8 @@ func (b *inbox) proposals() int {
 	return len(b.mu.proposals)
 }
 
-func (b *inbox) read(c Caller) error {
+// read queues a reader with a timeout of patience ticks.
+func (b *inbox) read(c Caller, patience int64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.mu.err != nil {
@@ -133,7 +135,7 @@ func (b *inbox) read(c Caller) error {
 	if len(b.mu.reads) >= maxQueuedReads {
 		return errs.TooManyRequests
 	}
-	b.mu.reads = append(b.mu.reads, c)
+	b.mu.reads = append(b.mu.reads, reader{caller: c, deadline: b.mu.elapsed + patience})
 	b.unannounced.Store(true)
 	return nil
 }
@@ -182,13 +184,16 @@ func (b *inbox) reportRemoved(by uint64) {
 	b.mu.Unlock()
 }
 
-// tick records that time has passed. Several pending ticks count as one. Otherwise a loop that had stalled
-// would conclude that all other members were silent.
-func (b *inbox) tick() {
+// tick records that time has passed. It returns the number of all ticks, and of the earlier ones that still wait for the loop.
+func (b *inbox) tick() (elapsed, missed int64) {
 	b.mu.Lock()
-	b.mu.ticks = 1
+	missed = b.mu.ticks
+	b.mu.ticks++
+	b.mu.elapsed++
+	elapsed = b.mu.elapsed
 	b.mu.Unlock()
 	b.kick()
+	return elapsed, missed
 }
 
 // putAppended queues written tasks and the duration of their sync, or the error that ends the
@@ -256,11 +261,13 @@ func (b *inbox) failure() error {
 // batch is everything that the loop has taken from the inbox.
 type batch struct {
 	proposals []proposal
-	reads     []Caller
+	reads     []reader
 	messages  []*raftpb.Message
 	lost      []uint64
 	transfer  uint64
-	ticks     int
+	// ticked counts several ticks as one. Otherwise a loop that had stalled would conclude that all other members were silent.
+	ticked    bool
+	elapsed   int64
 	appended  []*raft.Append
 	took      time.Duration
 	applied   []finished
@@ -272,7 +279,8 @@ type batch struct {
 }
 
 func (b *batch) empty() bool {
-	return b.broken == nil && b.transfer == 0 && !b.installed && b.copied == nil && len(b.sent)+len(b.proposals)+len(b.reads)+len(b.messages)+len(b.lost)+b.ticks+len(b.appended)+len(b.applied) == 0
+	return b.broken == nil && b.transfer == 0 && !b.installed && !b.ticked && b.copied == nil &&
+		len(b.sent)+len(b.proposals)+len(b.reads)+len(b.messages)+len(b.lost)+len(b.appended)+len(b.applied) == 0
 }
 
 // maxBatchBytes bounds the entries that are proposed, and so written and synced, at once. A larger proposal is a
@@ -308,8 +316,7 @@ func (b *inbox) take(in *batch, proposals bool) {
 	in.sent, b.mu.sent = b.mu.sent, in.sent[:0]
 	in.installed, b.mu.installed = b.mu.installed, false
 	in.copied, b.mu.copied = b.mu.copied, nil
-	in.ticks, b.mu.ticks = b.mu.ticks, 0
-	b.mu.now += int64(in.ticks)
+	in.ticked, in.elapsed, b.mu.ticks = b.mu.ticks > 0, b.mu.elapsed, 0
 	in.took, in.removedBy, in.broken = b.mu.took, b.mu.removedBy, b.mu.broken
 }
 
@@ -343,8 +350,18 @@ func (b *inbox) expired(now int64) (late []proposal) {
 	return late
 }
 
+// expiredReads removes and returns the readers that have timed out.
+func (b *inbox) expiredReads(now int64) []reader {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := countLate(b.mu.reads, now)
+	late := slices.Clone(b.mu.reads[:n])
+	b.mu.reads = slices.Delete(b.mu.reads, 0, n)
+	return late
+}
+
 // close refuses all further requests with err and returns the waiting ones.
-func (b *inbox) close(err error) (proposals []proposal, reads []Caller) {
+func (b *inbox) close(err error) (proposals []proposal, reads []reader) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.err = err

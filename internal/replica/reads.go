@@ -2,6 +2,8 @@ package replica
 
 import (
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/raft"
@@ -11,22 +13,24 @@ import (
 // round that times out is repeated with a new ID. On a slow link, every round may time out. So a late answer still
 // serves the readers of its round. It must not serve later readers: they may have arrived after the leader sent it.
 //
-// The loop owns it.
+// Any goroutine may call expire and timeOut. The other methods belong to the loop.
 type reads struct {
-	waiting []reader  // readers that wait for the next round
-	round   []reader  // readers that wait for an answer, oldest first
-	roundID uint64    // ID of the last round; unique among all members and their starts
-	term    uint64    // term of the last round
-	retryAt int64     // tick at which the last round times out
-	overdue bool      // the last round has timed out
-	barred  []barrier // waiting for an index to be applied, ascending
-	slow    uint64    // rounds that timed out
-	failed  uint64    // readers that timed out
+	slow   atomic.Uint64 // rounds that timed out
+	failed atomic.Uint64 // readers that timed out
+
+	mu      sync.Mutex // guards the fields below
+	waiting []reader   // readers that wait for the next round
+	round   []reader   // readers that wait for an answer, oldest first
+	roundID uint64     // ID of the last round; unique among all members and their starts
+	term    uint64     // term of the last round
+	retryAt int64      // tick at which the last round times out
+	overdue bool       // the last round has timed out
+	barred  []barrier  // waiting for an index to be applied, ascending
 }
 
 type reader struct {
 	caller   Caller
-	deadline int64
+	deadline int64  // see inbox.elapsed
 	first    uint64 // ID of the first round that may serve the reader
 }
 
@@ -38,14 +42,16 @@ type barrier struct {
 	readers []reader
 }
 
-func (r *reads) add(callers []Caller, deadline int64) {
-	for _, c := range callers {
-		r.waiting = append(r.waiting, reader{caller: c, deadline: deadline})
-	}
+func (r *reads) add(readers []reader) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.waiting = append(r.waiting, readers...)
 }
 
 // due reports whether a round must begin.
 func (r *reads) due() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if len(r.round) > 0 {
 		return r.overdue
 	}
@@ -54,8 +60,10 @@ func (r *reads) due() bool {
 
 // begin starts a round for all readers without an answer. ask is Node.ReadIndex.
 func (r *reads) begin(ask func(id uint64) bool, term uint64, retryAt int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if term != r.term {
-		r.retry() // the leader of an earlier term may have lost entries
+		r.retryLocked() // the leader of an earlier term may have lost entries
 	}
 	r.roundID++
 	if !ask(r.roundID) {
@@ -73,6 +81,8 @@ func (r *reads) begin(ask func(id uint64) bool, term uint64, retryAt int64) {
 
 // answered processes the answer to a round.
 func (r *reads) answered(a raft.Read) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	n := 0
 	for n < len(r.round) && r.round[n].first <= a.ID && a.ID <= r.roundID {
 		n++
@@ -95,6 +105,8 @@ func (r *reads) answered(a raft.Read) {
 // release answers the readers that waited for an applied index, and reports whether there were
 // any.
 func (r *reads) release(applied uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	n := 0
 	for ; n < len(r.barred) && r.barred[n].index <= applied; n++ {
 		for _, rd := range r.barred[n].readers {
@@ -110,6 +122,12 @@ func (r *reads) release(applied uint64) bool {
 // retry abandons the pending rounds and moves their readers to the next one. It reports whether a round was
 // pending.
 func (r *reads) retry() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.retryLocked()
+}
+
+func (r *reads) retryLocked() bool {
 	if len(r.round) == 0 {
 		return false
 	}
@@ -118,38 +136,58 @@ func (r *reads) retry() bool {
 	return true
 }
 
-// tick marks a round that has timed out, and answers readers that have timed out.
+// tick marks a round that has timed out.
 func (r *reads) tick(now int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if now >= r.retryAt && len(r.round) > 0 && !r.overdue {
 		r.overdue = true
-		r.slow++
+		r.slow.Add(1)
 	}
-	r.round = r.expire(r.round, now)
-	r.waiting = r.expire(r.waiting, now)
+}
+
+// expire answers the readers that have timed out at elapsed.
+func (r *reads) expire(elapsed int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	expire := func(readers []reader) (rest []reader) {
+		n := countLate(readers, elapsed)
+		r.timeOut(readers[:n])
+		return readers[n:]
+	}
+	r.round, r.waiting = expire(r.round), expire(r.waiting)
 	// A barrier's index may never be applied: this member was removed, or is cut off.
 	for i := range r.barred {
-		r.barred[i].readers = r.expire(r.barred[i].readers, now)
+		r.barred[i].readers = expire(r.barred[i].readers)
 	}
 	r.barred = slices.DeleteFunc(r.barred, func(b barrier) bool { return len(b.readers) == 0 })
 }
 
-// expire answers the readers that have timed out, which come first, and returns the others.
-func (r *reads) expire(readers []reader, now int64) []reader {
-	n := 0
-	for ; n < len(readers) && readers[n].deadline <= now; n++ {
-		readers[n].caller.Done(nil, errs.Timeout)
+// countLate returns how many readers have timed out at elapsed. These come first.
+func countLate(readers []reader, elapsed int64) (n int) {
+	for n < len(readers) && readers[n].deadline <= elapsed {
+		n++
 	}
-	r.failed += uint64(n)
-	return readers[n:]
+	return n
+}
+
+// timeOut counts readers as failed, and answers them with errs.Timeout.
+func (r *reads) timeOut(readers []reader) {
+	r.failed.Add(uint64(len(readers)))
+	for _, rd := range readers {
+		rd.caller.Done(nil, errs.Timeout)
+	}
 }
 
 // fail answers all readers with err.
 func (r *reads) fail(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	all := append(r.waiting, r.round...)
 	for _, b := range r.barred {
 		all = append(all, b.readers...)
 	}
-	*r = reads{roundID: r.roundID}
+	r.waiting, r.round, r.barred = nil, nil, nil
 	for _, rd := range all {
 		rd.caller.Done(nil, err)
 	}

@@ -26,9 +26,9 @@ func TestBarrier_WaitsForItsIndex(t *testing.T) {
 	var asked []uint64
 	ask := func(id uint64) bool { asked = append(asked, id); return true }
 	var first, second told
-	r.add([]Caller{&first}, 100)
+	r.add([]reader{{caller: &first, deadline: 100}})
 	r.begin(ask, 0, 5)
-	r.add([]Caller{&second}, 100)
+	r.add([]reader{{caller: &second, deadline: 100}})
 	require.False(t, r.due())
 	require.Equal(t, []uint64{1}, asked)
 	r.answered(raft.Read{ID: 1, Index: 7})
@@ -59,20 +59,20 @@ func TestBarrier_ALateAnswerServesOnlyTheReadersOfItsRound(t *testing.T) {
 			r := reads{roundID: 10}
 			ask := func(uint64) bool { return true }
 			var early, late told
-			r.add([]Caller{&early}, 20)
+			r.add([]reader{{caller: &early, deadline: 20}})
 			r.begin(ask, 1, 5)
 			r.tick(4)
 			require.False(t, r.due())
 			r.tick(5)
 			r.tick(6)
 			require.True(t, r.due())
-			require.EqualValues(t, 1, r.slow)
-			r.add([]Caller{&late}, 20)
+			require.EqualValues(t, 1, r.slow.Load())
+			r.add([]reader{{caller: &late, deadline: 20}})
 			r.begin(ask, test.term, 11)
 			require.False(t, r.due())
 			r.answered(raft.Read{ID: test.answer, Index: 1})
 			r.release(1)
-			r.tick(20)
+			r.expire(20)
 			require.Equal(t, told{1, test.early}, early)
 			require.Equal(t, told{1, test.late}, late)
 		})
@@ -85,11 +85,11 @@ func TestBarrier_TimesOut(t *testing.T) {
 	var r reads
 	ask := func(uint64) bool { return true }
 	var early, late told
-	r.add([]Caller{&early}, 8)
-	r.add([]Caller{&late}, 12)
+	r.add([]reader{{caller: &early, deadline: 8}})
+	r.add([]reader{{caller: &late, deadline: 12}})
 	r.begin(ask, 0, 5)
 	r.answered(raft.Read{ID: 1, Index: 7})
-	r.tick(8)
+	r.expire(8)
 	require.Equal(t, told{n: 1, err: errs.Timeout}, early)
 	require.Zero(t, late.n)
 	require.True(t, r.release(7), "the other is still there")

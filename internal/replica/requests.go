@@ -49,11 +49,11 @@ func (r *Core) ProposeChange(id uint64, data []byte, allowed func() error, c Cal
 
 // Read requests a read barrier. When c is called without an error, everything acknowledged
 // before this call can be read. Call Kick, as for Propose.
-func (r *Core) Read(c Caller) error { return r.inbox.read(c) }
+func (r *Core) Read(c Caller) error { return r.inbox.read(c, r.c.RequestTicks) }
 
 // Confirm is like Read, but c is called as soon as a majority has confirmed the leader, without a wait for the apply
 // stage. If Status then shows this member as the leader of the same term as before the call, it was that leader.
-func (r *Core) Confirm(c Caller) error { return r.inbox.read(confirmation{c}) }
+func (r *Core) Confirm(c Caller) error { return r.inbox.read(confirmation{c}, r.c.RequestTicks) }
 
 // Receive queues a message from another member, which must have been checked (see
 // raft.Node.Step). The Core keeps the message. An error means that it was dropped. Call Kick,
@@ -84,5 +84,8 @@ func (r *Core) ReportRemoved(by uint64) { r.inbox.reportRemoved(by) }
 func (r *Core) Kick() { r.inbox.announce() }
 
 // Tick advances the logical clock by one. Ticks that arrive before the loop has processed the previous one
-// are dropped.
-func (r *Core) Tick() { r.inbox.tick() }
+// count only for the timeouts of requests. If the loop is stalled, Tick answers the requests that have timed out.
+func (r *Core) Tick() {
+	elapsed, missed := r.inbox.tick()
+	r.expireIfStalled(elapsed, missed)
+}

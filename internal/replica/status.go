@@ -50,7 +50,7 @@ func (r *Core) publish() {
 	node := r.c.Node
 	s := Status{
 		Status: node.Status(), CanReadLocally: node.CanReadLocally(), Progress: r.progress,
-		SlowReads: r.reads.slow, FailedReads: r.reads.failed, Installing: r.install.running,
+		SlowReads: r.reads.slow.Load(), FailedReads: r.reads.failed.Load(), Installing: r.install.running,
 	}
 	if !s.IsLeader {
 		s.Progress = nil
@@ -65,7 +65,7 @@ func (r *Core) publish() {
 		// The leader or the term has changed: retry held proposals and the pending read round.
 		r.offerAt = true
 		if s.Leader != 0 {
-			r.ledSince = r.now
+			r.ledSince = r.in.elapsed
 		}
 		if r.reads.retry() || len(r.held)+len(r.relayed.messages) > 0 {
 			r.inbox.kick()

@@ -1,6 +1,10 @@
 package replica
 
-import "etcd.alt/api/errs"
+import (
+	"go.uber.org/zap"
+
+	"etcd.alt/api/errs"
+)
 
 // timeout is the error of a proposal that was not applied in time. It names the likely cause.
 // errors.Is also matches it with errs.Timeout.
@@ -32,4 +36,29 @@ func (r *Core) timedOut(deadline int64) error {
 		return errLeaderFailed
 	}
 	return errs.Timeout
+}
+
+// expire answers the requests that have timed out at elapsed. The callback why maps the deadline of a proposal to its
+// error. Any goroutine may call expire.
+func (r *Core) expire(elapsed int64, why func(deadline int64) error) {
+	r.calls.expire(elapsed, why)
+	for _, p := range r.inbox.expired(elapsed) {
+		r.calls.abort(p.caller, why(p.deadline))
+	}
+	r.reads.expire(elapsed)
+	r.reads.timeOut(r.inbox.expiredReads(elapsed))
+}
+
+// expireIfStalled answers the requests that have timed out, if the loop has missed the ticks of half a timeout. The loop
+// may wait for the disk, and a disk may hang for ever. Shorter delays are left to the loop, which knows the likely cause of a timeout.
+func (r *Core) expireIfStalled(elapsed, missed int64) {
+	stalled := r.c.RequestTicks/2 + 1
+	if missed < stalled {
+		return
+	}
+	if missed == stalled {
+		r.c.Logger.Warn("the raft loop is stalled, probably by a slow disk: requests will time out", zap.Int64("missed-ticks", missed))
+	}
+	r.expire(elapsed, func(int64) error { return errs.Timeout })
+	r.c.OnAnswered()
 }

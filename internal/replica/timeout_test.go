@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/errs"
@@ -48,4 +50,50 @@ func TestProposal_TimesOutWithTheLikelyReason(t *testing.T) {
 			require.Equal(t, c.want.Error(), text)
 		})
 	}
+}
+
+// The loop does not turn, as if it waited for a disk that hangs. Each request times out at its own deadline.
+func TestTick_TimesOutRequestsWhileTheLoopIsStalled(t *testing.T) {
+	f := newStepped(t)
+	logged, logs := observer.New(zap.WarnLevel)
+	flushes := 0
+	f.core.c.Logger, f.core.c.OnAnswered = zap.New(logged), func() { flushes++ }
+	f.commit(1, 1)
+	f.runStages()
+	request := func(id uint64) answered {
+		done := make(answered, 4) // has room for wrong second answers
+		require.NoError(t, f.core.Propose(id, []byte("a"), done))
+		require.NoError(t, f.core.Read(done))
+		return done
+	}
+	tick := func(n int64) {
+		for range n {
+			f.core.Tick()
+		}
+	}
+	taken := request(7)
+	require.NoError(t, f.core.Turn())
+	tick(10)
+	queued := request(8)
+	tick(f.core.c.RequestTicks - 20)
+	for _, done := range []answered{taken, queued} {
+		tick(9)
+		require.Empty(t, done)
+		flushes = 0
+		tick(1)
+		require.Len(t, done, 2)
+		require.Equal(t, []error{errs.Timeout, errs.Timeout}, []error{<-done, <-done})
+		require.Positive(t, flushes)
+	}
+	require.Equal(t, 1, logs.FilterMessageSnippet("stalled").Len())
+
+	f.core.c.Send = func(messages []*raftpb.Message) {
+		for _, m := range messages {
+			require.NotEqual(t, raftpb.MsgProp, m.GetType(), "a proposal has timed out in the inbox")
+		}
+	}
+	require.NoError(t, f.core.Turn())
+	require.EqualValues(t, 1, f.core.Ticks(), "raft gets the missed ticks as one")
+	require.EqualValues(t, 2, f.core.Status().FailedReads)
+	require.Zero(t, len(taken)+len(queued))
 }
