@@ -51,12 +51,22 @@ func TestRead_OnlyAScanOfTheDiskRequestsLaterRecords(t *testing.T) {
 	if _, err := unix.Preadv2(int(f.Fd()), [][]byte{make([]byte, size)}, 30*size, unix.RWF_NOWAIT); !errors.Is(err, unix.EAGAIN) {
 		t.Skipf("the file system keeps all pages in memory, or has no reads that do not wait: %v", err)
 	}
+	// cold is requested for evicted records. A read that does not wait also starts the disk, and succeeds if the disk is
+	// fast enough. Then nothing is requested, and cold tries again.
+	cold := func(indexes ...int) (end int64) {
+		for try := 0; end == 0 && try < 20; try++ {
+			evict()
+			end = requested(indexes...)
+		}
+		return end
+	}
 	require.Zero(t, requested(10, 12, 14), "records that are no neighbours")
 	require.Zero(t, requested(20, 21), "small neighbours")
-	require.InDelta(t, 3*size+scanAhead, requested(0, 1, 2), size+size/2)
+	require.InDelta(t, 3*size+scanAhead, cold(0, 1, 2), size+size/2)
 	require.Zero(t, requested(0, 1, 2), "records in memory")
-	require.Equal(t, p.end, requested(records-4, records-3, records-2), "the end of the segment")
+	require.Equal(t, p.end, cold(records-4, records-3, records-2), "the end of the segment")
 
+	requested(0) // Request must find this record in memory
 	list := r.log.NewReader()
 	defer list.Close()
 	_, err := list.Request(r.needed[0].Revision, size)
