@@ -107,3 +107,41 @@ func TestLink_FailsIfASegmentCannotBeCopied(t *testing.T) {
 	})
 	require.ErrorIs(t, r.log.Link("copy", func() error { return nil }), syscall.ENOSPC)
 }
+
+func TestLink_FailsIfTheCopyIsNotDurable(t *testing.T) {
+	prepare := func(r *rig) {
+		r.fill(1)
+		require.NoError(t, r.fs.MkdirAll("copy", 0o700))
+	}
+	link := func(r *rig) error { return r.log.Link("copy", func() error { return nil }) }
+	failEachCall(t, disk.OpSyncDir, prepare, link, (*rig).check)
+}
+
+// The record is larger than the write buffer, so a write also fails while it is added.
+func TestRewrite_DeletesItsFileAfterAnError(t *testing.T) {
+	prepare := func(r *rig) {
+		r.needed, r.main = []Record{{Revision{1, 0}, false, make([]byte, 2*writeBytes)}, {Revision{1, 1}, false, make([]byte, writeBytes)}}, 1
+		r.log.Append(r.needed)
+		require.NoError(t, r.log.Flush())
+		require.NoError(t, r.log.Seal())
+		r.dropFirst(1)
+	}
+	rewrite := func(r *rig) error { return r.log.RewriteAll(r.walk, func(int64) error { return nil }) }
+	for _, kind := range []disk.Op{disk.OpRead, disk.OpWrite, disk.OpSync} {
+		failEachCall(t, kind, prepare, rewrite, func(r *rig) {
+			require.Equal(t, []string{segmentName(1)}, r.files())
+			r.check()
+		})
+	}
+}
+
+func TestOpen_ReturnsEachErrorOfTheDisk(t *testing.T) {
+	open := func(r *rig) error { return New(r.options()).Open(r.newest) }
+	for _, kind := range []disk.Op{disk.OpOpen, disk.OpRead, disk.OpWrite, disk.OpSync, disk.OpRemove, disk.OpSyncDir} {
+		failEachCall(t, kind, (*rig).crashWithLeftovers, open, func(r *rig) {
+			r.open()
+			r.check()
+			r.verify()
+		})
+	}
+}

@@ -15,6 +15,9 @@ func TestOpen_TakesNoValueForAFooter(t *testing.T) {
 	for name, forged := range map[string]footer{
 		"without records": {index: headerBytes},
 		"with an index":   {index: headerBytes + recordBytes, entries: []entry{{offset: headerBytes}}, last: Revision{Main: 1 << 30}},
+		"with the true end of the records": {
+			index: headerBytes + 29*(recordBytes+100+entryBytes+footerBytes), entries: []entry{{main: 20, offset: headerBytes}},
+		},
 	} {
 		value := forged.append(bytes.Repeat([]byte("v"), 100), 0)
 		for _, torn := range []bool{false, true} {
@@ -92,4 +95,57 @@ func TestOpen_RebuildsADamagedIndex(t *testing.T) {
 		r.check()
 		r.verify()
 	}
+}
+
+// crashWithLeftovers leaves a segment without an index, and an unfinished one.
+func (r *rig) crashWithLeftovers() {
+	r.fill(3)
+	require.NoError(r.t, r.log.Close(false))
+	require.NoError(r.t, r.fs.WriteFile("log/"+segmentName(2)+unfinishedSuffix, nil))
+}
+
+func TestOpen_ReadOnlyChangesNoFile(t *testing.T) {
+	r := newRig(t, 1)
+	r.crashWithLeftovers()
+	r.forbidWrites()
+	o := r.options()
+	o.ReadOnly = true
+	r.log = New(o)
+	require.NoError(t, r.log.Open(r.newest))
+	r.check()
+}
+
+// With a wrong lower bound, each record would be returned for another revision.
+func TestOpen_RefusesADamagedHeader(t *testing.T) {
+	r := newRig(t, 1)
+	r.fill(3)
+	require.NoError(t, r.log.Close(true))
+	whole := r.fs
+	for i := range int64(headerBytes) {
+		r.fs = whole.KillImage()
+		require.NoError(t, r.fs.Flip("log/"+segmentName(1), i, 1))
+		require.ErrorIs(t, New(r.options()).Open(r.newest), errHeader, "byte %d", i)
+	}
+}
+
+func TestOpen_EndsASegmentAtARecordThatIsOutOfOrder(t *testing.T) {
+	r := newRig(t, 1)
+	r.fill(3)
+	require.NoError(t, r.log.Close(false))
+	r.appendToFile("log/"+segmentName(1), appendRecordHeader(nil, 1, &Record{Revision: Revision{Main: 1}}))
+	r.open()
+	r.check()
+}
+
+func TestOpen_DeletesReplacedSegments(t *testing.T) {
+	r := newRig(t, 1)
+	r.fill(10)
+	require.NoError(t, r.log.Seal())
+	r.dropFirst(9)
+	r.rewrite()
+	require.NoError(t, r.log.Close(false))
+	require.Len(t, r.files(), 2)
+	r.open()
+	require.Equal(t, []string{segmentName(2)}, r.files())
+	r.check()
 }

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"bytes"
+	"io"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -51,4 +52,34 @@ func TestReadSized_SkipsALargeNeighbour(t *testing.T) {
 		require.NoError(t, read.Close())
 	}
 	require.NoError(t, r.log.Close(false))
+}
+
+// truncated is a file that has lost its content.
+type truncated struct{ vfs.File }
+
+func (truncated) ReadAt([]byte, int64) (int, error) { return 0, io.EOF }
+
+// A record has its revision relative to its segment. So the bytes of one segment would pass the checksum as a record of another.
+func TestReader_DoesNotReuseItsBufferAfterAFailedRead(t *testing.T) {
+	r := newRig(t, 1)
+	for i, value := range []string{"one", "two"} {
+		r.needed = append(r.needed, Record{Revision: Revision{Main: int64(i + 1)}, Value: []byte(value)})
+		r.log.Append(r.needed[i:])
+		require.NoError(t, r.log.Flush())
+		require.NoError(t, r.log.Seal())
+	}
+	read := r.log.NewReader()
+	defer read.Close()
+	r.same(read, r.needed[0])
+	_, ok := read.ReadAtOnce(r.needed[1].Revision)
+	require.False(t, ok, "the simulated disk has no reads that do not wait")
+	r.same(read, r.needed[1])
+
+	first := &r.log.mu.now.parts[0]
+	whole := first.reads
+	first.reads = truncated{whole}
+	_, err := read.Read(r.needed[0].Revision)
+	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+	first.reads = whole
+	r.same(read, r.needed[0])
 }

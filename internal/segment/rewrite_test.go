@@ -516,3 +516,68 @@ func TestRewrite_CountsConcurrentDropsOnce(t *testing.T) {
 	require.True(t, more)
 	require.EqualValues(t, len(r.needed)*(recordBytes+1000), liveBytes(r.log.mu.now.parts))
 }
+
+// A crash has taken back the last revisions of a rewritten segment, and they are written again into the next one. A
+// replacement of the first segment must not replace the second one.
+func TestRewrite_EndsWhereTheNextSegmentBegins(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		r := newRig(t, 1)
+		r.fill(50)
+		require.NoError(t, r.log.Seal())
+		r.dropFirst(40)
+		r.rewrite()
+		require.NoError(t, r.log.Close(true))
+		r.needed, r.main = r.needed[:8], 48
+		r.open()
+		r.fill(5)
+		if restart {
+			require.NoError(t, r.log.Close(true))
+			r.open()
+		}
+		r.dropFirst(7)
+		r.rewrite()
+		r.check()
+	}
+}
+
+func TestRewrite_FailsIfANeededRecordIsMissing(t *testing.T) {
+	r := newRig(t, 1)
+	r.fill(10)
+	require.NoError(t, r.log.Seal())
+	r.dropFirst(9)
+	r.needed = append(r.needed, Record{Revision: Revision{10, 1}})
+	_, err := r.log.Rewrite(r.walk, nil)
+	require.ErrorIs(t, err, ErrNotFound)
+}
+
+// Before the count, all records look like garbage.
+func TestRewrite_WaitsUntilTheRecordsAreCounted(t *testing.T) {
+	r := newRig(t, 1)
+	r.fill(10)
+	require.NoError(t, r.log.Close(true))
+	l := New(r.options())
+	require.NoError(t, l.Open(r.newest))
+	worked, err := l.Rewrite(r.walk, nil)
+	require.NoError(t, err)
+	require.False(t, worked)
+}
+
+// A second Adopt begins within the segment of the first one. A replacement of the first segment must not replace the second one.
+func TestRewrite_EndsWhereAnAdoptedSegmentBegins(t *testing.T) {
+	r := newRig(t, 1)
+	for r.main < 20 {
+		r.main++
+		r.needed = append(r.needed, Record{Revision: Revision{Main: r.main}, Value: make([]byte, 1000)})
+	}
+	for _, records := range [][]Record{r.needed[:10], r.needed[8:]} {
+		require.NoError(t, r.log.Adopt(records[0].Revision.Main, func(add func(*Record) error) (int64, error) {
+			for i := range records {
+				require.NoError(t, add(&records[i]))
+			}
+			return records[len(records)-1].Revision.Main + 1, nil
+		}))
+	}
+	r.dropFirst(7)
+	require.NoError(t, r.log.RewriteAll(r.walk, func(int64) error { return nil }))
+	r.check()
+}

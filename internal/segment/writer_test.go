@@ -50,3 +50,12 @@ func TestWriter_ReturnsAnErrorOfWriteback(t *testing.T) {
 	w.file = failedWriteback{w.file}
 	require.ErrorIs(t, w.add(&Record{Revision: Revision{Main: 1}, Value: make([]byte, startBytes)}), syscall.EIO)
 }
+
+func TestWriter_RefusesARecordThatCouldNotBeFound(t *testing.T) {
+	w, err := create(vfs.NewMem(), "segment", 1, 0)
+	require.NoError(t, err)
+	require.NoError(t, w.add(&Record{Revision: Revision{2, 1}}))
+	for _, rev := range []Revision{{2, 1}, {2, 0}, {1, 2}, {2 + Span, 0}, {3, 1 << 32}} {
+		require.Error(t, w.add(&Record{Revision: rev}), "%v", rev)
+	}
+}
