@@ -288,3 +288,69 @@ func TestFormat2_MoveKeepsTransactionsWhole(t *testing.T) {
 	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
 	require.NoError(t, s.Close())
 }
+
+// openFormat2 returns a store that has one transaction in the engine, with the values a, b and c.
+func openFormat2(t *testing.T) *Store {
+	fs := disk.New()
+	s, err := Open(Options{FS: fs, Dir: testDir, DisableAutomaticCompactions: true, InEngine: true})
+	require.NoError(t, err)
+	b := s.NewBatch()
+	for sub, value := range []string{"a", "b", "c"} {
+		b.SetRecord(Revision{Main: 1, Sub: int64(sub)}, false, []byte(value), nil)
+	}
+	require.NoError(t, b.Commit())
+	require.NoError(t, s.Close())
+	return open(t, fs)
+}
+
+func TestFormat2_AStoppedMoveLosesNoRecord(t *testing.T) {
+	s := openFormat2(t)
+	defer s.Close()
+	s.tidying.ended = make(chan struct{})
+	_, err := s.adopt(s.tidying.stop)
+	require.ErrorIs(t, err, errStopped)
+	require.Equal(t, []string{"1/0=a", "1/1=b", "1/2=c"}, scan(t, s.Records(Revision{}, Revision{})))
+}
+
+// In a segment, the record would count as needed.
+func TestFormat2_ADeletedRecordDoesNotMove(t *testing.T) {
+	s := openFormat2(t)
+	defer s.Close()
+	b := s.NewBatch()
+	b.DeleteRecord(Revision{Main: 1}, false, 1)
+	require.NoError(t, b.Commit())
+	require.NoError(t, s.tidy())
+	_, _, err := s.Record(Revision{Main: 1}, nil)
+	require.ErrorIs(t, err, ErrNotFound)
+}
+
+func TestFormat2_CopyKeepsTombstones(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	b := s.NewBatch()
+	b.SetRecord(Revision{Main: 1}, true, []byte("key"), nil)
+	require.NoError(t, b.Commit())
+	require.NoError(t, s.CopyToFormat2(t.Context(), "copy", func(to *Store) error {
+		require.Equal(t, []string{"1/0=key gone"}, scan(t, to.Records(Revision{}, Revision{})))
+		return nil
+	}))
+}
+
+func TestFormat2_CopyReturnsTheErrorOfARead(t *testing.T) {
+	failEachRead(t, largeEntries(t), func(s *Store, failed func() bool) {
+		err := s.CopyToFormat2(t.Context(), "copy", nil)
+		require.Equal(t, failed(), err != nil, "error: %v", err)
+	})
+}
+
+// A small copy is in memory until Close flushes it.
+func TestFormat2_CopyReturnsTheErrorOfClose(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	put(t, s, 1, "value")
+	err := s.CopyToFormat2(t.Context(), "copy", func(to *Store) error {
+		to.damage(syscall.EIO)
+		return nil
+	})
+	require.ErrorIs(t, err, syscall.EIO)
+}

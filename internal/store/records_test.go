@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/segment"
@@ -228,5 +230,107 @@ func TestRecords_SkipTo(t *testing.T) {
 		require.True(t, c.Next())
 		c.SkipTo(to)
 		require.Equal(t, want, scan(t, c), "to %v", to)
+	}
+}
+
+// failEachRead calls do with a store on a copy of fs, once for each of its reads of the store's files. Only that read fails.
+// The argument failed reports whether it has happened.
+func failEachRead(t *testing.T, fs *disk.FS, do func(s *Store, failed func() bool)) {
+	for failing := int64(1); ; failing++ {
+		var reads atomic.Int64
+		image := fs.KillImage()
+		s := open(t, image)
+		image.Inject(func(op disk.Op, path string) error {
+			if op == disk.OpRead && strings.HasPrefix(path, testDir) && reads.Add(1) == failing {
+				return syscall.EIO
+			}
+			return nil
+		})
+		do(s, func() bool { return reads.Load() >= failing })
+		failed := reads.Load() >= failing
+		_ = s.Close() // a failed read of a segment ends the store
+		if !failed {
+			require.Greater(t, failing, int64(1), "no read")
+			return
+		}
+	}
+}
+
+// largeEntries returns a disk with a closed store, in which a scan of the entries or of the meta records reads several blocks.
+func largeEntries(t *testing.T) *disk.FS {
+	fs := disk.New()
+	s := open(t, fs)
+	b := s.NewBatch()
+	for main := int64(1); main <= 3; main++ {
+		b.SetRecord(Revision{Main: main}, false, []byte("value"), make([]byte, 100<<10))
+		b.SetMeta(fmt.Sprint("z", main), make([]byte, 100<<10))
+	}
+	require.NoError(t, b.Commit())
+	require.NoError(t, s.Close())
+	return fs
+}
+
+// A rewrite removes each record that the walk has not named.
+func TestNeededRecords_ReturnsTheErrorOfARead(t *testing.T) {
+	failEachRead(t, largeEntries(t), func(s *Store, failed func() bool) {
+		err := s.neededRecords(1, 4, func(Revision) error { return nil })
+		require.Equal(t, failed(), err != nil, "error: %v", err)
+	})
+}
+
+func TestTidy_LosesNoRecordIfItIsStopped(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	s.Counted()
+	put(t, s, 1, strings.Repeat("x", 1000))
+	put(t, s, 2, "needed")
+	b := s.NewBatch()
+	b.DeleteRecord(Revision{Main: 1}, false, 1000)
+	require.NoError(t, b.Commit())
+	require.NoError(t, s.Flush())
+	require.NoError(t, s.records.Seal())
+	s.tidying.ended = make(chan struct{})
+	s.tidying.stop()
+	require.ErrorIs(t, s.tidy(), errStopped)
+	require.Equal(t, []string{"2/0=needed"}, scan(t, s.Records(Revision{}, Revision{})))
+}
+
+// The unfinished segment may belong to a running member.
+func TestOpen_KeepsUnfinishedSegmentsIfLockedOrReadOnly(t *testing.T) {
+	fs := disk.New()
+	s := open(t, fs)
+	path := fs.PathJoin(testDir, "0000000000000009"+segment.Suffix+".new")
+	require.NoError(t, fs.WriteFile(path, nil))
+	_, err := Open(Options{FS: fs, Dir: testDir})
+	require.Error(t, err)
+	require.NoError(t, s.Close())
+	s, err = Open(Options{FS: fs, Dir: testDir, ReadOnly: true})
+	require.NoError(t, err)
+	require.NoError(t, s.Close())
+	_, err = fs.Stat(path)
+	require.NoError(t, err)
+}
+
+func TestCheckpoint_FailsIfTheEngineCannotBeCopied(t *testing.T) {
+	fs := disk.New()
+	s := open(t, fs)
+	defer s.Close()
+	put(t, s, 1, "value")
+	require.NoError(t, fs.MkdirAll("/member/copy", 0o700))
+	require.ErrorIs(t, s.Checkpoint("/member/copy"), os.ErrExist)
+}
+
+// The engine may use either call.
+func TestTableFile_EachSyncMakesTheRecordsDurable(t *testing.T) {
+	for _, sync := range []func(vfs.File) error{vfs.File.Sync, vfs.File.SyncData} {
+		fs := disk.New()
+		s := open(t, fs)
+		put(t, s, 1, "value")
+		s.needed.Store(1)
+		f, err := recordsFirst{fs, s}.Create("1"+tableSuffix, vfs.WriteCategoryUnspecified)
+		require.NoError(t, err)
+		require.NoError(t, sync(f))
+		require.EqualValues(t, 1, s.records.Flushed())
+		require.NoError(t, errors.Join(f.Close(), s.Close()))
 	}
 }
