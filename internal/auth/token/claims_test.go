@@ -26,6 +26,7 @@ func TestClaims_RevisionIsAlwaysCheckedWithAFingerprint(t *testing.T) {
 	p, _, _ := start(t, "jwt,sign-method=EdDSA,check-revision=false,priv-key="+private)
 	read, account := must(p.Read(must(p.Issue(alice)))), alice.account()
 	require.True(t, read.Vouches(account))
+	require.True(t, read.HasCheckedRevision())
 	account.Changed++
 	require.Equal(t, outdated, read.Mismatch(account))
 }

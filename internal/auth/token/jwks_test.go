@@ -72,3 +72,15 @@ func TestKeySetFile_FollowsAChangedAlgorithm(t *testing.T) {
 	_, err = p.Read(forge(t, jwt.SigningMethodPS256, key, nil, claims))
 	require.NoError(t, err)
 }
+
+func TestKeySetFile_FollowsAChangedKid(t *testing.T) {
+	key := newEd(t)
+	path := writeFile(t, "keys.json", jwksOf(jwkOf(key.Public(), claimed{"kid": "old"})))
+	p, _, _ := startSigned(t, "jwt,jwks="+path)
+	writeFile(t, path, jwksOf(jwkOf(key.Public(), claimed{"kid": "new"})))
+	p.look()
+	for kid, want := range map[string]error{"old": ErrInvalid, "new": nil} {
+		_, err := p.Read(forge(t, jwt.SigningMethodEdDSA, key, claimed{"kid": kid}, claimed{"username": "a", "exp": 1_900_000_000}))
+		require.ErrorIs(t, err, want, kid)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/golang-jwt/jwt/v5"
 	"github.com/stretchr/testify/require"
 )
 
@@ -118,5 +119,33 @@ func TestKeys_RemovalWithdrawsATokenFromBeforeARotation(t *testing.T) {
 	case <-held.KeyRemoved():
 	default:
 		t.Error("the channel of KeyRemoved is open")
+	}
+}
+
+// interrupted is a signing method that calls before at the start of each verification.
+type interrupted struct {
+	jwt.SigningMethod
+	before func()
+}
+
+func (m interrupted) Verify(text string, signature []byte, key any) error {
+	m.before()
+	return m.SigningMethod.Verify(text, signature, key)
+}
+
+// If the keys are reloaded while a signature is verified, the new keys decide.
+func TestRead_UsesKeysThatAreLoadedDuringTheVerification(t *testing.T) {
+	old, next := newEd(t), newEd(t)
+	text := forge(t, jwt.SigningMethodEdDSA, old, nil, claimed{"username": "a", "exp": 1_900_000_000})
+	for want, content := range map[error][]byte{nil: slices.Concat(pkix1(next), pkix1(old)), ErrInvalid: pkix1(next)} {
+		public := writeFile(t, "pub", pkix1(old))
+		p, _, _ := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+public)
+		p.Close() // only the test reloads the keys
+		p.set.Load().keys[0].method = interrupted{jwt.SigningMethodEdDSA, func() {
+			writeFile(t, public, content)
+			p.look()
+		}}
+		_, err := p.Read(text)
+		require.ErrorIs(t, err, want)
 	}
 }

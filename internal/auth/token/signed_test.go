@@ -256,6 +256,8 @@ func TestHostileTokens(t *testing.T) {
 		"issuer":                    forge(t, rs, k, nil, with("iss", "you")),
 		"no issuer":                 forge(t, rs, k, nil, with("iss", nil)),
 		"audience":                  forge(t, rs, k, nil, with("aud", "they")),
+		"a longer audience":         forge(t, rs, k, nil, with("aud", "web")),
+		"fingerprint is a number":   forge(t, rs, k, nil, with("pwf", 1)),
 		"no audience":               forge(t, rs, k, nil, with("aud", nil)),
 		"short fingerprint":         forge(t, rs, k, nil, with("pwf", "AAAA")),
 		"padded fingerprint":        forge(t, rs, k, nil, with("pwf", "AAAAAAAAAAAAAAAAAAAAAA==")),
