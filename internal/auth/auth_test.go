@@ -69,6 +69,24 @@ func (b *book) enabled() {
 	require.NoError(b, b.do(func(w *store.Batch) error { return b.Enable(w) }))
 }
 
+// requireStored checks that a restart would load the present state.
+func (b *book) requireStored() {
+	b.Helper()
+	loaded, err := Load(b.store)
+	require.NoError(b, err)
+	describe := func(v *View) []string {
+		all := []string{fmt.Sprint(v.Enabled, v.Revision, v.Disabled)}
+		for _, u := range v.users.Values() {
+			all = append(all, fmt.Sprintf("%+v", *u))
+		}
+		for _, r := range v.roles.Values() {
+			all = append(all, fmt.Sprint(r.Name, r.Permissions))
+		}
+		return all
+	}
+	require.Equal(b, describe(b.View()), describe(loaded.View()))
+}
+
 func TestState_EveryChangeHasARevision(t *testing.T) {
 	b := newBook(t)
 	require.EqualValues(t, 1, b.View().Revision)
@@ -76,8 +94,11 @@ func TestState_EveryChangeHasARevision(t *testing.T) {
 		t.Helper()
 		require.NoError(t, err)
 		require.Equal(t, want, b.View().Revision)
+		b.requireStored()
 	}
 	step(2, b.addUser("u"))
+	u, _ := b.View().User("u")
+	require.EqualValues(t, 2, u.Changed, "tokens of an earlier user with this name are outdated")
 	step(3, b.addRole("r"))
 	step(4, b.grant("r", authpb.Permission_READ, "k", ""))
 	step(5, b.grant("r", authpb.Permission_READ, "k", ""))
@@ -86,7 +107,7 @@ func TestState_EveryChangeHasARevision(t *testing.T) {
 	step(7, b.do(func(w *store.Batch) error {
 		return b.ChangePassword(w, &etcdserverpb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: "eA=="})
 	}))
-	u, _ := b.View().User("u")
+	u, _ = b.View().User("u")
 	require.Equal(t, &User{Name: "u", Hash: []byte("x"), Roles: []string{"r"}, Made: 2, Changed: 7}, u)
 	step(8, b.do(func(w *store.Batch) error { return b.RevokePermission(w, "r", []byte("k"), nil) }))
 	step(9, b.addRole("s"))
@@ -98,6 +119,7 @@ func TestState_EveryChangeHasARevision(t *testing.T) {
 	step(13, b.do(func(w *store.Batch) error { return b.DeleteUser(w, "u") }))
 	b.enabled()
 	require.EqualValues(t, 15, b.View().Revision, "switching it on is no change")
+	b.requireStored()
 	b.enabled2(t)
 	step(16, b.do(func(w *store.Batch) error { b.Disable(w); return nil }))
 	step(16, b.do(func(w *store.Batch) error { b.Disable(w); return nil }))
