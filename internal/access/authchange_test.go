@@ -177,6 +177,9 @@ func TestWatchAuth_SurvivesASnapshotWithImportedUsers(t *testing.T) {
 	r.enable()
 	hub := r.hub.Open(silent{}, 0)
 	r.create(r.g.NewWatchAuth(Credential{name: "alice"}, hub), "a", nil)
+	r.grantRoot("alice")
+	r.revokeRoot("alice") // begins a new epoch
+	r.users.OnAuthChange(r.state.View())
 	r.user("bob") // the stream is not visited for this change
 	r.users.OnAuthChange(r.state.View())
 

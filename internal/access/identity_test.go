@@ -1,12 +1,16 @@
 package access
 
 import (
+	"crypto/ed25519"
+	"encoding/base64"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/golang-jwt/jwt/v5"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/errs"
@@ -104,6 +108,36 @@ func TestLastingCredential_EndsWithItsSigningKey(t *testing.T) {
 	})
 }
 
+// A call goes on if its key gets another kid, and still ends when that key is removed.
+func TestLastingCredential_FollowsARenamedKey(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := newMember(t, true)
+		path := filepath.Join(t.TempDir(), "jwks")
+		publish := func(kid string, key ed25519.PrivateKey) {
+			x := base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey))
+			require.NoError(t, os.WriteFile(path, fmt.Appendf(nil, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":%q,"x":%q}]}`, kid, x), 0o600))
+		}
+		_, key, err := ed25519.GenerateKey(nil)
+		require.NoError(t, err)
+		publish("first", key)
+		config, err := token.Parse("jwt,check-revision=false,jwks=" + path)
+		require.NoError(t, err)
+		m.users.Tokens, err = token.New(token.Options{Config: config})
+		require.NoError(t, err)
+		defer m.users.Tokens.Close()
+		text, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{"username": "alice", "exp": time.Now().Add(time.Hour).Unix()}).SignedString(key)
+		require.NoError(t, err)
+		lasting, ended := m.credential(perKey, text, m.g.LastingCredentialOf), make(chan error, 1)
+		go func() { ended <- m.g.AwaitKeyRemoval(t.Context(), lasting) }()
+
+		publish("second", key)
+		time.Sleep(2500 * time.Millisecond)
+		require.Empty(t, ended)
+		publish("second", ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
+		require.ErrorIs(t, <-ended, errs.InvalidAuthToken)
+	})
+}
+
 func TestPermissionsAfterBarrier_WaitsForTheLogin(t *testing.T) {
 	m := newMember(t, true)
 	m.user("bob")
@@ -138,5 +172,18 @@ func TestClock_ReturnsTheArrivalOfEachCall(t *testing.T) {
 			time.Sleep(400 * time.Millisecond)
 			require.WithinDuration(t, time.Now(), m.credential(open, "", m.g.CredentialOf).now, 0)
 		}
+	})
+}
+
+// The expiry of a JWT is compared with the time of day, which an operator may correct.
+func TestClock_FollowsAStepOfTheWallClock(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := newMember(t, false)
+		m.g.c.Now = nil
+		m.credential(open, "", m.g.CredentialOf)
+		last := m.g.clock.set.Load()
+		m.g.clock.set.Store(&reading{last.wall.Add(-time.Hour), last.engine})
+		time.Sleep(1100 * time.Millisecond)
+		require.WithinDuration(t, time.Now(), m.credential(open, "", m.g.CredentialOf).now, 0)
 	})
 }

@@ -60,6 +60,30 @@ func TestJWT_EndsWhenAuthIsDisabled(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// Upstream's tokens have no fingerprint, so only their revision shows that they are outdated.
+func TestJWT_WithoutAFingerprintEndsWithThePassword(t *testing.T) {
+	r := newRig(t)
+	secret := r.jwts("")
+	r.begin()
+	r.enable()
+	for _, change := range []func(){
+		func() { r.changePassword("alice") },
+		func() {
+			r.do(func(b *store.Batch) error { return r.state.DeleteUser(b, "alice") })
+			r.user("alice")
+		},
+	} {
+		claims := jwt.MapClaims{"username": "alice", "revision": r.state.View().Revision, "exp": time.Now().Add(time.Hour).Unix()}
+		text, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(secret)
+		require.NoError(t, err)
+		_, err = r.g.subjectOf(r.state.View(), Credential{token: text}, true)
+		require.NoError(t, err)
+		change()
+		_, err = r.g.subjectOf(r.state.View(), Credential{token: text}, true)
+		require.ErrorIs(t, err, errs.InvalidAuthToken)
+	}
+}
+
 // Another issuer makes a token for a user that was created a moment ago. A member that may not
 // have applied that yet does not refuse the token before it has caught up.
 func TestJWT_OfAnotherIssuerWaitsForItsUser(t *testing.T) {
