@@ -57,8 +57,8 @@ type Core struct {
 	saidStaying bool
 
 	progress     []raft.Progress
+	slowDisk     slowDisk
 	firstNeeded  uint64 // first entry that the leader keeps for a member that lacks it; 0 if unknown
-	givenAway    int64  // tick of the last transfer of leadership because of a slow disk
 	flushedAt    uint64 // appends.written at the last flush of the store
 	flushedEntry uint64 // the applied index at that flush, which may still be running
 	prepareAt    int64  // tick before which no segment is prepared
@@ -248,6 +248,7 @@ func (r *Core) takeResults() error {
 	}
 	for _, f := range r.in.applied {
 		r.applying--
+		r.slowDisk.applyMoved = r.now
 		if err := r.finish(f.task, f.outcome); err != nil {
 			return err
 		}

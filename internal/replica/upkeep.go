@@ -34,10 +34,7 @@ func (r *Core) upkeep() error {
 	if err := r.leave(status.Removed || r.refusedByOthers()); err != nil {
 		return err
 	}
-	if took := r.appends.age(r.c.Now()); r.c.SlowAppend > 0 && took > r.c.SlowAppend && status.IsLeader && r.now >= r.givenAway+r.c.RetryTicks && r.c.Node.TransferToBest() {
-		r.givenAway = r.now
-		r.c.Logger.Warn("slow disk: transferring leadership", zap.Duration("append-takes", took))
-	}
+	r.leaveIfSlow(status.IsLeader)
 	if r.install.running {
 		return nil // the state is being replaced
 	}
