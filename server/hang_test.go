@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -99,32 +101,82 @@ func TestCompact_DoesNotWaitForAnUnreadReply(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// hangingLog is a disk on which one sync of the raft log hangs, after a call of hang.
+type hangingLog struct {
+	vfs.FS
+	armed   atomic.Bool
+	reached chan struct{} // closed when the sync hangs
+	resume  func()
+}
+
+func newHangingLog() *hangingLog {
+	resumed := make(chan struct{})
+	h := &hangingLog{reached: make(chan struct{}), resume: sync.OnceFunc(func() { close(resumed) })}
+	h.FS = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileSyncData && filepath.Base(filepath.Dir(op.Path)) == "wal" && h.armed.CompareAndSwap(true, false) {
+			close(h.reached)
+			<-resumed
+		}
+		return nil
+	}))
+	return h
+}
+
+func (h *hangingLog) hang() { h.armed.Store(true) }
+
 // The raft loop of a sole member syncs the log itself, so a disk that hangs stops that loop.
 func TestCalls_TimeOutWhileTheDiskHangs(t *testing.T) {
 	t.Parallel()
-	var hang atomic.Bool
-	hanging, resume := make(chan struct{}), make(chan struct{})
-	m := startWith(t, testConfig(t), onDisk(errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileSyncData && filepath.Base(filepath.Dir(op.Path)) == "wal" && hang.CompareAndSwap(true, false) {
-			close(hanging)
-			<-resume
-		}
-		return nil
-	}))))
-	open := sync.OnceFunc(func() { close(resume) })
-	defer open()
+	disk := newHangingLog()
+	defer disk.resume()
+	m := startWith(t, testConfig(t), onDisk(disk.FS))
 	conn := dial(t, m)
 	require.NoError(t, put(t, conn, "before", 1))
 
-	hang.Store(true)
+	disk.hang()
 	puts := make(chan error, 2)
 	go func() { puts <- put(t, conn, "in the log", 1) }()
-	<-hanging
+	<-disk.reached
 	go func() { puts <- put(t, conn, "behind it", 1) }()
 	for range cap(puts) {
 		require.ErrorContains(t, <-puts, errs.Timeout.Error())
 	}
+	require.Never(t, m.replica.Stalled, 500*time.Millisecond, 10*time.Millisecond, "the clients have no other member")
 
-	open()
+	disk.resume()
 	require.NoError(t, put(t, conn, "after", 1))
+}
+
+// The follower still knows its leader, but its watchers would get no event for as long as the disk hangs.
+func TestRequireLeader_FailsWhileTheDiskHangs(t *testing.T) {
+	t.Parallel()
+	envs := environments(3, defaultEnvironment())
+	disks := []*hangingLog{newHangingLog(), newHangingLog(), newHangingLog()}
+	for i, disk := range disks {
+		envs[i].fs = disk.FS
+		defer disk.resume()
+	}
+	members := startAllWith(t, steadyClusterOf(t, 3), envs)
+	leader := leaderOf(t, members)
+	i := (leader + 1) % 3
+	conn := dial(t, members[i])
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true"), 2*time.Minute)
+	defer cancel()
+	get := func() error {
+		return conn.Invoke(ctx, "/etcdserverpb.KV/Range", &etcdserverpb.RangeRequest{Key: []byte("k"), Serializable: true}, &etcdserverpb.RangeResponse{})
+	}
+	watch, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/etcdserverpb.Watch/Watch")
+	require.NoError(t, err)
+	create := &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: &etcdserverpb.WatchCreateRequest{Key: []byte("k")}}
+	require.NoError(t, watch.SendMsg(&etcdserverpb.WatchRequest{RequestUnion: create}))
+	require.NoError(t, watch.RecvMsg(&etcdserverpb.WatchResponse{}))
+
+	disks[i].hang()
+	require.NoError(t, put(t, dial(t, members[leader]), "k", 1))
+	require.ErrorContains(t, watch.RecvMsg(&etcdserverpb.WatchResponse{}), errs.NoLeader.Error())
+	require.ErrorContains(t, get(), errs.NoLeader.Error())
+	require.True(t, members[i].service.HasLeader())
+
+	disks[i].resume()
+	require.Eventually(t, func() bool { return get() == nil }, time.Minute, 10*time.Millisecond)
 }

@@ -5,7 +5,8 @@ import "etcd.alt/api/errs"
 // requireLeader is the header with which a client asks for an error if there is no leader.
 const requireLeader = "hasleader"
 
-// NeedsLeader reports whether the client wants an error if there is no leader.
+// NeedsLeader reports whether the client wants an error if there is no leader. A member that is stalled
+// by its disk gives that error, too, so that the client moves to another one.
 func NeedsLeader(c CallInfo) bool {
 	v, _ := c.Metadata(requireLeader)
 	return v == "true"
@@ -17,7 +18,7 @@ func (g *Guard) precheck(learners bool, c CallInfo) error {
 	if raft.Learner && !learners {
 		return errs.NotSupportedForLearner
 	}
-	if raft.Leader == 0 && NeedsLeader(c) {
+	if (raft.Leader == 0 || g.c.Replica.Stalled()) && NeedsLeader(c) {
 		return errs.NoLeader
 	}
 	return nil

@@ -234,6 +234,7 @@ func (r *Core) takeResults() error {
 	}
 	if len(r.in.appended) > 0 {
 		r.appends.takeBack(r.in.appended, r.in.took, r.c.Now())
+		r.slowDisk.appendMoved = r.now
 	}
 	for _, a := range r.in.appended {
 		if err := r.c.Node.Appended(a); err != nil {

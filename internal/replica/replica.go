@@ -148,6 +148,9 @@ func (r *Replica) Status() Status { return r.core.Status() }
 // Ticks calls Core.Ticks.
 func (r *Replica) Ticks() int64 { return r.core.Ticks() }
 
+// Stalled calls Core.Stalled.
+func (r *Replica) Stalled() bool { return r.core.Stalled() }
+
 // LongPause returns Config.LongPause.
 func (r *Replica) LongPause() time.Duration { return r.core.c.LongPause }
 

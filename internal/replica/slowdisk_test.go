@@ -60,3 +60,42 @@ func TestLeader_TransfersLeadershipIfItsApplyStageStalls(t *testing.T) {
 	tick(1)
 	require.Equal(t, 2, transfers)
 }
+
+func TestStalled_AfterATimeoutWithoutProgress(t *testing.T) {
+	for _, stuck := range []string{"loop", "append stage", "apply stage"} {
+		t.Run(stuck, func(t *testing.T) {
+			f := newStepped(t)
+			f.commit(1, 1)
+			f.runStages()
+			tick := func(n int64) {
+				for range n {
+					f.core.Tick()
+					if stuck != "loop" {
+						require.NoError(t, f.core.Turn())
+					}
+				}
+			}
+			switch stuck {
+			case "loop":
+				tick(1) // a tick is missed only when the next one comes
+			case "append stage":
+				f.core.appends.lastSync = time.Second
+				f.commit(2, 1)
+				require.Equal(t, [2]int{1, 0}, [2]int{f.core.appends.running, f.core.applying})
+			case "apply stage":
+				f.busy = true
+				f.commit(2, 1)
+				require.Equal(t, [2]int{0, 1}, [2]int{f.core.appends.running, f.core.applying})
+			}
+			tick(f.core.c.RequestTicks)
+			require.False(t, f.core.Stalled())
+			tick(1)
+			require.True(t, f.core.Stalled())
+
+			f.runStages()
+			f.core.Tick()
+			require.NoError(t, f.core.Turn())
+			require.False(t, f.core.Stalled())
+		})
+	}
+}

@@ -52,11 +52,14 @@ func (r *Core) expire(elapsed int64, why func(deadline int64) error) {
 // expireIfStalled answers the requests that have timed out, if the loop has missed the ticks of half a timeout. The loop
 // may wait for the disk, and a disk may hang for ever. Shorter delays are left to the loop, which knows the likely cause of a timeout.
 func (r *Core) expireIfStalled(elapsed, missed int64) {
-	stalled := r.c.RequestTicks/2 + 1
-	if missed < stalled {
+	least := r.c.RequestTicks/2 + 1
+	if missed < least {
 		return
 	}
-	if missed == stalled {
+	if missed > r.c.RequestTicks {
+		r.slowDisk.stalled.Store(true) // until the loop's next tick
+	}
+	if missed == least {
 		r.c.Logger.Warn("the raft loop is stalled, probably by a slow disk: requests will time out", zap.Int64("missed-ticks", missed))
 	}
 	r.expire(elapsed, func(int64) error { return errs.Timeout })

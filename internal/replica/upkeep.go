@@ -34,7 +34,7 @@ func (r *Core) upkeep() error {
 	if err := r.leave(status.Removed || r.refusedByOthers()); err != nil {
 		return err
 	}
-	r.leaveIfSlow(status.IsLeader)
+	r.checkStages(status.IsLeader)
 	if r.install.running {
 		return nil // the state is being replaced
 	}

@@ -13,6 +13,10 @@ var healthKey = &etcdserverpb.RangeRequest{Key: []byte("health"), Limit: 1}
 // HasLeader reports whether a leader is known.
 func (s *Service) HasLeader() bool { return s.c.Replica.Status().Leader != 0 }
 
+// followsLeader reports whether a leader is known, and this member is not stalled. Otherwise streams that require a leader
+// are ended after some time.
+func (s *Service) followsLeader() bool { return s.HasLeader() && !s.c.Replica.Stalled() }
+
 // Alarmed reports whether any member has raised an alarm of this type.
 func (s *Service) Alarmed(t etcdserverpb.AlarmType) bool {
 	return s.c.Machine.View().Members.Alarmed(t)

@@ -100,7 +100,7 @@ func (s *Service) routineKeepAlives() {
 	for {
 		select {
 		case <-tick.C:
-			s.keepAlives.look(s.HasLeader(), time.Since(began), patience)
+			s.keepAlives.look(s.followsLeader(), time.Since(began), patience)
 		case <-drain:
 			drain = nil
 			s.keepAlives.end(errs.Stopped, true)

@@ -118,7 +118,7 @@ func (w *watches) routineKeep(s *Service) {
 		case <-progress.C:
 			w.hub.Tick(time.Since(began), w.c.ProgressInterval, func(most time.Duration) time.Duration { return rand.N(most) })
 		case <-leader.C:
-			if leaderless++; s.HasLeader() {
+			if leaderless++; s.followsLeader() {
 				leaderless = 0
 			}
 			if leaderless >= leaderlessLooks {
