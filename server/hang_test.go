@@ -170,12 +170,26 @@ func TestRequireLeader_FailsWhileTheDiskHangs(t *testing.T) {
 	create := &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: &etcdserverpb.WatchCreateRequest{Key: []byte("k")}}
 	require.NoError(t, watch.SendMsg(&etcdserverpb.WatchRequest{RequestUnion: create}))
 	require.NoError(t, watch.RecvMsg(&etcdserverpb.WatchResponse{}))
+	lease, err := call[etcdserverpb.LeaseGrantResponse](t, conn, "Lease/LeaseGrant", &etcdserverpb.LeaseGrantRequest{TTL: 3600})
+	require.NoError(t, err)
+	keepAlive := func() grpc.ClientStream {
+		s, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/etcdserverpb.Lease/LeaseKeepAlive")
+		require.NoError(t, err)
+		return s
+	}
+	earlier := keepAlive()
 
 	disks[i].hang()
 	require.NoError(t, put(t, dial(t, members[leader]), "k", 1))
 	require.ErrorContains(t, watch.RecvMsg(&etcdserverpb.WatchResponse{}), errs.NoLeader.Error())
 	require.ErrorContains(t, get(), errs.NoLeader.Error())
 	require.True(t, members[i].service.HasLeader())
+	for _, s := range []grpc.ClientStream{earlier, keepAlive()} {
+		var renewed etcdserverpb.LeaseKeepAliveResponse
+		require.NoError(t, s.SendMsg(&etcdserverpb.LeaseKeepAliveRequest{ID: lease.ID}))
+		require.NoError(t, s.RecvMsg(&renewed))
+		require.EqualValues(t, 3600, renewed.TTL)
+	}
 
 	disks[i].resume()
 	require.Eventually(t, func() bool { return get() == nil }, time.Minute, 10*time.Millisecond)

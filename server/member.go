@@ -131,8 +131,10 @@ type uncleanStart struct{ cause, closed error }
 
 // Error implements error.
 func (e *uncleanStart) Error() string {
-	if errors.Is(e.closed, e.cause) { // Close returns the error of a failed replica, too
-		return e.closed.Error()
+	for cause := e.cause; cause != nil; cause = errors.Unwrap(cause) {
+		if errors.Is(e.closed, cause) { // Close returns the error of a failed replica or store, too
+			return e.closed.Error()
+		}
 	}
 	return fmt.Sprintf("%v; then the close failed: %v", e.cause, e.closed)
 }

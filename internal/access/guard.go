@@ -56,12 +56,12 @@ func New(c Config) *Guard { return &Guard{c: c} }
 // whether the caller has access.
 func (g *Guard) Checked(m rpc.Method) rpc.Method {
 	row := methods.Table[m.Path]
-	learners, required := row.Learner, row.Access
+	required := row.Access
 	if m.Inline != nil {
 		inline := g.authorizeUnary(required, m.Inline)
 		m.Inline = func(c *rpc.Call) {
 			g.beginAudit(required, c)
-			if err := g.precheck(learners, c); err != nil {
+			if err := g.precheck(&row, c); err != nil {
 				g.c.Fail(c, err)
 				return
 			}
@@ -72,7 +72,7 @@ func (g *Guard) Checked(m rpc.Method) rpc.Method {
 		stream := g.authorizeStream(required, m.Path, m.Stream)
 		m.Stream = func(ctx context.Context, st *rpc.Stream) error {
 			g.beginAudit(required, st)
-			if err := g.precheck(learners, st); err != nil {
+			if err := g.precheck(&row, st); err != nil {
 				return g.c.Status(err)
 			}
 			return stream(ctx, st)

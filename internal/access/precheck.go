@@ -1,6 +1,9 @@
 package access
 
-import "etcd.alt/api/errs"
+import (
+	"etcd.alt/api/errs"
+	"etcd.alt/internal/methods"
+)
 
 // requireLeader is the header with which a client asks for an error if there is no leader.
 const requireLeader = "hasleader"
@@ -13,12 +16,12 @@ func NeedsLeader(c CallInfo) bool {
 }
 
 // precheck returns the reason why this member cannot answer, or nil.
-func (g *Guard) precheck(learners bool, c CallInfo) error {
+func (g *Guard) precheck(row *methods.Method, c CallInfo) error {
 	raft := g.c.Replica.Status()
-	if raft.Learner && !learners {
+	if raft.Learner && !row.Learner {
 		return errs.NotSupportedForLearner
 	}
-	if (raft.Leader == 0 || g.c.Replica.Stalled()) && NeedsLeader(c) {
+	if (raft.Leader == 0 || !row.Stalled && g.c.Replica.Stalled()) && NeedsLeader(c) {
 		return errs.NoLeader
 	}
 	return nil

@@ -7,6 +7,8 @@ type Method struct {
 	Access Access
 	// Learner means that a learner answers the RPC. On a learner, Range still refuses linearizable reads.
 	Learner bool
+	// Stalled means that the RPC still works on a member that is stalled by its disk.
+	Stalled bool
 	// HTTP has the paths of the JSON gateway. Each is a POST with the whole request as its
 	// body. Without a path the RPC is available over gRPC only.
 	HTTP []string
@@ -53,7 +55,7 @@ var Table = map[string]Method{
 
 	"/etcdserverpb.Lease/LeaseGrant":      {Access: KnownUser, HTTP: []string{"/v3/lease/grant"}},
 	"/etcdserverpb.Lease/LeaseRevoke":     {Access: PerKey, HTTP: []string{"/v3/lease/revoke", "/v3/kv/lease/revoke"}},         // write permission for the keys of the lease
-	"/etcdserverpb.Lease/LeaseKeepAlive":  {Access: PerMessage, HTTP: []string{"/v3/lease/keepalive"}},                         // write permission for the keys of the lease
+	"/etcdserverpb.Lease/LeaseKeepAlive":  {Access: PerMessage, Stalled: true, HTTP: []string{"/v3/lease/keepalive"}},          // write permission for the keys of the lease
 	"/etcdserverpb.Lease/LeaseTimeToLive": {Access: PerKey, HTTP: []string{"/v3/lease/timetolive", "/v3/kv/lease/timetolive"}}, // read permission for the keys, if they are requested
 	"/etcdserverpb.Lease/LeaseLeases":     {Access: PerKey, HTTP: []string{"/v3/lease/leases", "/v3/kv/lease/leases"}},         // read permission for the keys of all leases
 

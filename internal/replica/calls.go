@@ -12,15 +12,15 @@ type calls struct {
 	mu struct {
 		sync.Mutex
 		byID map[uint64]Caller
-		// queue has the IDs in the order of their arrival, with the ticks of their timeouts.
+		// queue has the IDs in the order of their arrival, with their deadlines.
 		queue []expiry
 	}
 	failed atomic.Uint64 // see Core.Proposals
 }
 
 type expiry struct {
-	id   uint64
-	tick int64
+	id       uint64
+	deadline int64 // see inbox.elapsed
 }
 
 func newCalls() *calls {
@@ -69,7 +69,7 @@ func (c *calls) take(id uint64) Caller {
 }
 
 // expire answers the calls that have timed out. The callback why maps a call's deadline to its error.
-func (c *calls) expire(now int64, why func(deadline int64) error) {
+func (c *calls) expire(elapsed int64, why func(deadline int64) error) {
 	type lateCall struct {
 		caller   Caller
 		deadline int64
@@ -80,12 +80,12 @@ func (c *calls) expire(now int64, why func(deadline int64) error) {
 	for ; n < len(c.mu.queue); n++ {
 		e := c.mu.queue[n]
 		caller, waiting := c.mu.byID[e.id]
-		if waiting && e.tick > now {
+		if waiting && e.deadline > elapsed {
 			break
 		}
 		if waiting {
 			delete(c.mu.byID, e.id)
-			late = append(late, lateCall{caller, e.tick})
+			late = append(late, lateCall{caller, e.deadline})
 		}
 	}
 	rest := copy(c.mu.queue, c.mu.queue[n:])

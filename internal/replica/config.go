@@ -52,7 +52,7 @@ type Config struct {
 	// during a sweep, and Go's scheduler polls the network only every 10 ms if its other processors are busy, too.
 	Rest func(resume func())
 	// SlowAppend is how long an append may take before a leader transfers its leadership. It does the same if
-	// an apply task takes longer than RequestTicks. 0 disables both.
+	// an apply task waits for the disk for RequestTicks. 0 disables both.
 	SlowAppend time.Duration
 	// LongPause is how long the loop must not have run before its connections and its leader are in doubt; see pause.go. It
 	// must be longer than a tick. 0 disables that.

@@ -27,6 +27,8 @@ type Core struct {
 	gap    atomic.Int64 // entries committed and not yet applied
 	ticks  atomic.Int64 // a copy of now
 
+	stalled, soleVoter atomic.Bool // see Stalled
+
 	// The owner uses the fields from here on.
 	in      batch
 	now     int64   // ticks so far
@@ -182,6 +184,9 @@ func (r *Core) work() (bool, error) {
 // step processes the batch from the inbox.
 func (r *Core) step() error {
 	r.notePause()
+	// The callers are registered before anything waits for the disk, so that they time out; see expireIfStalled.
+	r.calls.add(r.in.proposals)
+	r.reads.add(r.in.reads)
 	if r.in.broken != nil {
 		return r.in.broken
 	}
@@ -210,14 +215,9 @@ func (r *Core) step() error {
 	}
 	if len(r.in.proposals) > 0 {
 		r.propose()
-		clear(r.in.proposals)
-		r.in.proposals = r.in.proposals[:0]
 	}
-	r.reads.add(r.in.reads)
-	clear(r.in.reads)
-	r.in.reads = r.in.reads[:0]
 	if r.in.ticked {
-		return r.tick() // last, because it may write the log, and expireIfStalled cannot reach the requests in r.in
+		return r.tick()
 	}
 	return nil
 }
@@ -311,16 +311,14 @@ func (r *Core) Finish(failed bool) error {
 		err = cerr
 	}
 	proposals, readers := r.inbox.close(errs.Stopped)
-	// Requests that were taken from the inbox before a failure come first. Held proposals are
-	// among the calls.
-	for _, p := range append(r.in.proposals, proposals...) {
+	r.calls.fail(errs.Stopped) // held proposals are among the calls
+	r.reads.fail(errs.Stopped)
+	for _, p := range proposals {
 		r.calls.abort(p.caller, errs.Stopped)
 	}
-	for _, rd := range append(r.in.reads, readers...) {
+	for _, rd := range readers {
 		rd.caller.Done(nil, errs.Stopped)
 	}
-	r.calls.fail(errs.Stopped)
-	r.reads.fail(errs.Stopped)
 	r.c.OnAnswered()
 	return err
 }

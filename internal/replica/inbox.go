@@ -16,7 +16,7 @@ import (
 )
 
 // Caller receives the answer to a request. Done is called exactly once, on any goroutine, and
-// must not block. result is the result that State.Apply passed to done. For a read barrier it
+// must not block: the loop and Tick may wait for it. result is the result that State.Apply passed to done. For a read barrier it
 // is nil, and a nil error means that the published state may be read.
 type Caller interface {
 	Done(result any, err error)
@@ -335,11 +335,11 @@ func (b *inbox) takeSome(in *batch) {
 }
 
 // expired removes and returns the proposals that have timed out.
-func (b *inbox) expired(now int64) (late []proposal) {
+func (b *inbox) expired(elapsed int64) (late []proposal) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n := 0
-	for ; n < len(b.mu.proposals) && b.mu.proposals[n].deadline <= now; n++ {
+	for ; n < len(b.mu.proposals) && b.mu.proposals[n].deadline <= elapsed; n++ {
 		b.mu.bytes -= len(b.mu.proposals[n].data)
 	}
 	if n == 0 {
@@ -351,10 +351,10 @@ func (b *inbox) expired(now int64) (late []proposal) {
 }
 
 // expiredReads removes and returns the readers that have timed out.
-func (b *inbox) expiredReads(now int64) []reader {
+func (b *inbox) expiredReads(elapsed int64) []reader {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	n := countLate(b.mu.reads, now)
+	n := countLate(b.mu.reads, elapsed)
 	late := slices.Clone(b.mu.reads[:n])
 	b.mu.reads = slices.Delete(b.mu.reads, 0, n)
 	return late

@@ -21,10 +21,9 @@ func (r *Core) wantsProposals() bool {
 	return r.c.Node.UnappliedBytes() <= maxLogBytes && !r.forwardsTooMuch()
 }
 
-// propose registers the callers of the batch and offers the proposals to raft.
+// propose offers the proposals of the batch to raft.
 func (r *Core) propose() {
 	r.appends.ahead = r.appends.running
-	r.calls.add(r.in.proposals)
 	r.offer(r.in.proposals)
 }
 

@@ -20,10 +20,15 @@ type heldApplies struct {
 func (s *heldApplies) InPlace() bool          { return false }
 func (s *heldApplies) Apply(task *raft.Apply) { s.tasks = append(s.tasks, task) }
 
+// busyState is a State that may have to wait for the disk.
+type busyState struct{ State }
+
+func (busyState) Busy() bool { return true }
+
 func TestLeader_TransfersLeadershipIfItsApplyStageStalls(t *testing.T) {
 	core, _, receive := sendingSnapshot(t, 10)
 	stages, transfers := &heldApplies{atOnce: core.stages.(*atOnce)}, 0
-	core.stages, core.c.SlowAppend = stages, time.Second
+	core.stages, core.c.State, core.c.SlowAppend = stages, busyState{core.c.State}, time.Second
 	core.c.Send = func(messages []*raftpb.Message) {
 		for _, m := range messages {
 			if m.GetType() == raftpb.MsgTimeoutNow {
@@ -62,34 +67,34 @@ func TestLeader_TransfersLeadershipIfItsApplyStageStalls(t *testing.T) {
 }
 
 func TestStalled_AfterATimeoutWithoutProgress(t *testing.T) {
-	for _, stuck := range []string{"loop", "append stage", "apply stage"} {
-		t.Run(stuck, func(t *testing.T) {
+	for name, c := range map[string]struct {
+		begin    func(*stepped)
+		timeouts int64
+	}{
+		"loop":         {func(f *stepped) { f.core.Tick() }, 1}, // a tick is missed only when the next one comes
+		"append stage": {func(f *stepped) { f.core.appends.lastSync = time.Second; f.commit(2, 1) }, 1},
+		"busy state":   {func(f *stepped) { f.busy = true; f.commit(2, 1) }, 1},
+		"large request": {func(f *stepped) {
+			f.core.c.Unbounded = func([]byte) bool { return true }
+			f.commit(2, 1)
+		}, longApply},
+		"install": {func(f *stepped) {
+			f.receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+				Index: proto.Uint64(9), Term: proto.Uint64(1), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}},
+			}}})
+		}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
 			f := newStepped(t)
 			f.commit(1, 1)
 			f.runStages()
-			tick := func(n int64) {
-				for range n {
-					f.core.Tick()
-					if stuck != "loop" {
-						require.NoError(t, f.core.Turn())
-					}
+			c.begin(f)
+			for range c.timeouts*f.core.c.RequestTicks + 1 {
+				require.False(t, f.core.Stalled())
+				if f.core.Tick(); name != "loop" {
+					require.NoError(t, f.core.Turn())
 				}
 			}
-			switch stuck {
-			case "loop":
-				tick(1) // a tick is missed only when the next one comes
-			case "append stage":
-				f.core.appends.lastSync = time.Second
-				f.commit(2, 1)
-				require.Equal(t, [2]int{1, 0}, [2]int{f.core.appends.running, f.core.applying})
-			case "apply stage":
-				f.busy = true
-				f.commit(2, 1)
-				require.Equal(t, [2]int{0, 1}, [2]int{f.core.appends.running, f.core.applying})
-			}
-			tick(f.core.c.RequestTicks)
-			require.False(t, f.core.Stalled())
-			tick(1)
 			require.True(t, f.core.Stalled())
 
 			f.runStages()

@@ -56,6 +56,7 @@ func (r *Core) publish() {
 		s.Progress = nil
 	}
 	r.alone.Store(s.CanReadLocally)
+	r.soleVoter.Store(node.IsSoleVoter())
 	r.gap.Store(int64(s.Commit) - int64(s.Applied))
 	old := r.status.Load()
 	if old != nil {

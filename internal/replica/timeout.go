@@ -57,11 +57,11 @@ func (r *Core) expireIfStalled(elapsed, missed int64) {
 		return
 	}
 	if missed > r.c.RequestTicks {
-		r.slowDisk.stalled.Store(true) // until the loop's next tick
-	}
-	if missed == least {
-		r.c.Logger.Warn("the raft loop is stalled, probably by a slow disk: requests will time out", zap.Int64("missed-ticks", missed))
+		r.stalled.Store(true) // until the loop's next tick
 	}
 	r.expire(elapsed, func(int64) error { return errs.Timeout })
 	r.c.OnAnswered()
+	if missed == least {
+		r.c.Logger.Warn("the raft loop is stalled, probably by a slow disk: requests will time out", zap.Int64("missed-ticks", missed))
+	}
 }

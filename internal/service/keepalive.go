@@ -30,6 +30,7 @@ type keepAlives struct {
 		ended   error // why no further stream is accepted
 	}
 	leaderless time.Duration // when a leader was last known
+	behind     time.Duration // when this member last followed one; see Service.followsLeader
 }
 
 // keepAlive is an open stream.
@@ -37,6 +38,7 @@ type keepAlive struct {
 	stream      *rpc.Stream
 	cancel      context.CancelFunc
 	needsLeader bool
+	renews      bool  // it is a stream of LeaseKeepAlive
 	ended       error // why the member has ended it; guarded by keepAlives.mu
 }
 
@@ -61,16 +63,20 @@ func (k *keepAlives) remove(one *keepAlive) error {
 	return one.ended
 }
 
-// end ends the streams that need a leader. If all is set, it ends all streams, and refuses new
-// ones.
-func (k *keepAlives) end(why error, all bool) {
+// stop ends all streams, and refuses new ones.
+func (k *keepAlives) stop() {
+	k.mu.Lock()
+	k.mu.ended = errs.Stopped
+	k.mu.Unlock()
+	k.end(errs.Stopped, func(*keepAlive) bool { return true })
+}
+
+// end ends the streams that the callback selects.
+func (k *keepAlives) end(why error, selects func(*keepAlive) bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if all {
-		k.mu.ended = why
-	}
 	for one := range k.mu.streams {
-		if (all || one.needsLeader) && one.ended == nil {
+		if one.ended == nil && selects(one) {
 			one.ended = why
 			one.stream.StopRecv()
 			one.cancel()
@@ -78,13 +84,17 @@ func (k *keepAlives) end(why error, all bool) {
 	}
 }
 
-// look ends the streams that need a leader once no leader has been known for the duration patience.
-// Only one goroutine may call it.
-func (k *keepAlives) look(known bool, now, patience time.Duration) {
+// look ends the streams that need a leader once no leader has been known for the duration patience. If the member has known
+// one but was stalled, renewals go on, because they rarely need its disk. Only one goroutine may call look.
+func (k *keepAlives) look(known, follows bool, now, patience time.Duration) {
 	if known {
 		k.leaderless = now
-	} else if now >= k.leaderless+patience {
-		k.end(errs.NoLeader, false)
+	}
+	if follows {
+		k.behind = now
+	} else if now >= k.behind+patience {
+		lost := now >= k.leaderless+patience
+		k.end(errs.NoLeader, func(one *keepAlive) bool { return one.needsLeader && (lost || !one.renews) })
 	}
 }
 
@@ -100,10 +110,10 @@ func (s *Service) routineKeepAlives() {
 	for {
 		select {
 		case <-tick.C:
-			s.keepAlives.look(s.followsLeader(), time.Since(began), patience)
+			s.keepAlives.look(s.HasLeader(), s.followsLeader(), time.Since(began), patience)
 		case <-drain:
 			drain = nil
-			s.keepAlives.end(errs.Stopped, true)
+			s.keepAlives.stop()
 		case <-s.stop:
 			return
 		}
@@ -114,7 +124,7 @@ func (s *Service) routineKeepAlives() {
 func (s *Service) leaseKeepAlive(ctx context.Context, stream *rpc.Stream) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	one := &keepAlive{stream: stream, cancel: cancel, needsLeader: access.NeedsLeader(stream)}
+	one := &keepAlive{stream: stream, cancel: cancel, renews: true, needsLeader: access.NeedsLeader(stream)}
 	if err := s.keepAlives.add(one); err != nil {
 		return toStatus(err)
 	}

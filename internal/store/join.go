@@ -6,7 +6,7 @@ import (
 )
 
 // Join is errors.Join for an error and the results of closing. A store or a log that has failed returns the same error
-// again from Close, so Join drops each error that an earlier one wraps. A single remaining error is returned unwrapped,
+// again from Close, so Join drops each error that an earlier one wraps. A single remaining error is returned as it is,
 // so that a later Join recognises it.
 func Join(errs ...error) error {
 	var distinct []error
