@@ -17,6 +17,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/api/lockpb"
 )
 
 // The other members elect a leader, which ends the lease in time. The client must not believe that it still has it.
@@ -178,10 +179,17 @@ func TestRequireLeader_FailsWhileTheDiskHangs(t *testing.T) {
 		return s
 	}
 	earlier := keepAlive()
+	require.NoError(t, put(t, conn, "lock/holder", 1))
+	locked := make(chan error, 1)
+	go func() {
+		locked <- conn.Invoke(ctx, "/v3lockpb.Lock/Lock", &lockpb.LockRequest{Name: []byte("lock"), Lease: lease.ID}, &lockpb.LockResponse{})
+	}()
+	require.Eventually(t, func() bool { return members[i].state.Watch.Stats().Streams == 2 }, time.Minute, time.Millisecond, "Lock waits for the holder")
 
 	disks[i].hang()
 	require.NoError(t, put(t, dial(t, members[leader]), "k", 1))
 	require.ErrorContains(t, watch.RecvMsg(&etcdserverpb.WatchResponse{}), errs.NoLeader.Error())
+	require.ErrorContains(t, <-locked, errs.NoLeader.Error()) // the streams of renewals are checked at the same moment
 	require.ErrorContains(t, get(), errs.NoLeader.Error())
 	require.True(t, members[i].service.HasLeader())
 	for _, s := range []grpc.ClientStream{earlier, keepAlive()} {
