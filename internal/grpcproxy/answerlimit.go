@@ -28,16 +28,16 @@ type answerLimit struct {
 	since        time.Time     // when the wait for the next answer has begun
 	timer        *time.Timer   // of the present stream; nil before the first one
 	member       string        // the address of the present stream's member
-	silent       string        // the address of the last member that timed out
+	avoided      string        // the address of the last member that timed out or had no leader
 	held         time.Duration // the lowest timeout until heldUntil
 	heldUntil    time.Time
 }
 
 func newAnswerLimit(least time.Duration) answerLimit { return answerLimit{least: least, limit: least} }
 
-// open opens a stream. It tries to avoid the last member that timed out.
+// open opens a stream. It tries to avoid the last member that timed out or had no leader.
 func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options ...grpc.CallOption) (up grpc.ClientStream, err error) {
-	up, l.member, err = p.openPreferring(ctx, bidi, path, func(m string) bool { return l.silent == "" || m != l.silent }, options...)
+	up, l.member, err = p.openPreferring(ctx, bidi, path, func(m string) bool { return l.avoided == "" || m != l.avoided }, options...)
 	return up, err
 }
 
@@ -109,4 +109,7 @@ func (l *answerLimit) answered(more bool) {
 }
 
 // exceeded must be called when a stream has ended because of the limit.
-func (l *answerLimit) exceeded() { l.limit, l.silent = min(2*l.timeout(), mostPatience), l.member }
+func (l *answerLimit) exceeded() { l.limit, l.avoided = min(2*l.timeout(), mostPatience), l.member }
+
+// refused must be called when the member has ended a stream for lack of a leader.
+func (l *answerLimit) refused() { l.avoided = l.member }

@@ -80,7 +80,7 @@ func (w *watcher) routineCatchUp(ctx context.Context) {
 	}
 	defer func() { <-cs.slots }()
 	creation := newAnswerLimit(createPatience)
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
+	for r := g.newReopener(&creation); ; {
 		err := w.follow(ctx, &creation)
 		if errors.Is(err, errHangs) {
 			creation.exceeded()
@@ -101,11 +101,11 @@ func (w *watcher) routineCatchUp(ctx context.Context) {
 		case open:
 			cs.end(errBroken)
 			return
-		case !g.mayGoOn(err):
+		}
+		if err := r.retry(ctx, err); err != nil {
 			cs.end(err)
 			return
 		}
-		sleep(ctx, pause)
 	}
 }
 

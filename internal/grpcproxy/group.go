@@ -2,14 +2,10 @@ package grpcproxy
 
 import (
 	"context"
-	"errors"
-	"io"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
-	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -359,46 +355,19 @@ func union(number protowire.Number, b []byte) raw {
 	return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), b)
 }
 
-// The backoff between two attempts to open a watch stream doubles from firstPause up to lastPause.
-const firstPause, lastPause = 25 * time.Millisecond, time.Second
-
 // routineShared runs the shared stream, and reopens it after transient errors, until the group ends.
 func (g *group) routineShared() {
-	leaderless := false
-	for pause := firstPause; g.ctx.Err() == nil; pause = min(2*pause, lastPause) {
-		began := time.Now()
-		err := g.follow(leaderless)
+	r := g.newReopener(&g.mu.creation)
+	for g.ctx.Err() == nil {
+		err := g.follow(r.leaderless)
 		if g.ctx.Err() != nil {
 			return
 		}
-		if !g.mayGoOn(err) {
+		if err := r.retry(g.ctx, err); err != nil {
 			g.p.watches.forget(g)
 			g.end(err)
 			return
 		}
-		g.p.logger.Debug("resuming watches after an error", zap.Error(err))
-		if time.Since(began) > lastPause {
-			pause = firstPause
-		}
-		leaderless = isNoLeader(err) && pause == lastPause
-		sleep(g.ctx, pause)
-	}
-}
-
-// mayGoOn reports whether watches continue on another stream after an error.
-func (g *group) mayGoOn(err error) bool {
-	if g.from.identity.needsLeader && isNoLeader(err) {
-		return false
-	}
-	return errors.Is(err, io.EOF) || status.Code(err) == codes.Unavailable
-}
-
-func isNoLeader(err error) bool { return status.Convert(err).Message() == errs.NoLeader.Error() }
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }
 

@@ -185,6 +185,8 @@ func (r *renewer) routineRenew() {
 		moves := errors.Is(err, errSilent) && r.mu.renewal.limit == renewPatience
 		if errors.Is(err, errSilent) {
 			r.mu.renewal.exceeded()
+		} else if isNoLeader(err) {
+			r.mu.renewal.refused()
 		}
 		for id, t := range r.mu.leases {
 			if moves {
@@ -253,20 +255,28 @@ func (r *renewer) renew() error {
 
 func renewalOf(id int64) raw { return appendUint(nil, 1, uint64(id)) }
 
-// alone renews a lease on a stream of its own. After each timeout it tries another member. Any other error is
-// returned.
+// alone renews a lease on a stream of its own. It tries another member after a timeout, and if the member has no leader.
+// A timeout after such a refusal is returned as the refusal. Any other error is returned as it is.
 func (r *renewer) alone(ctx context.Context, id int64) (answer raw, err error) {
 	md, _ := metadata.FromOutgoingContext(r.ctx)
 	ctx = metadata.NewOutgoingContext(ctx, md)
-	for l := newAnswerLimit(renewPatience); ; l.exceeded() {
+	for l, refused := newAnswerLimit(renewPatience), 0; ; {
 		attempt, cancel := context.WithCancel(ctx) // no deadline: the member would enforce it, slightly before the timer fires
 		silent := l.begin(cancel)
 		l.wait()
 		answer, err = r.renewAt(attempt, id, &l)
 		silent.Stop()
-		again := attempt.Err() != nil && ctx.Err() == nil
+		timedOut := attempt.Err() != nil && ctx.Err() == nil
 		cancel()
-		if err == nil || !again {
+		switch {
+		case err != nil && timedOut && refused > 0:
+			return nil, status.Error(errs.Status(errs.NoLeader))
+		case err != nil && timedOut:
+			l.exceeded()
+		case isNoLeader(err) && r.p.seeksLeader(refused):
+			l.refused()
+			refused++
+		default:
 			return answer, err
 		}
 	}

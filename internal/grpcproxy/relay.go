@@ -51,7 +51,7 @@ type passing struct {
 	held    int64
 	seen    int64 // Proxy.seen before the request was sent
 	keep    func(answer raw)
-	led     bool // the call was sent with the hasleader header
+	led     bool // the call was sent with the hasleader header, and another member gets it after a refusal
 	refused int  // number of refusals for lack of a leader
 }
 
@@ -77,12 +77,11 @@ func (p *Proxy) send(c *rpc.Call, keep func(answer raw)) bool {
 
 // send queues the request on p.express and reports whether it was accepted. With several endpoints the request
 // requires a leader, because a partitioned member would hold it until it times out. After a refusal, Answered sends
-// it to the next member. No leader is required for serializable ranges, or after two refusals per endpoint, which
-// suggest that no member has a leader.
+// it to the next member. For serializable ranges, and after too many refusals, only the client can require a leader.
 func (one *passing) send(request []byte) bool {
 	p, from := one.p, one.p.originOfCall(one.call)
 	block := from.block
-	if one.led = len(p.endpoints()) > 1 && one.request != nil && one.keep == nil && one.refused < 2*len(p.endpoints()); one.led {
+	if one.led = one.request != nil && (one.keep == nil || from.identity.needsLeader) && p.seeksLeader(one.refused); one.led {
 		block = from.led
 	}
 	// An overloaded member skips reads that have timed out. Writes get no deadline, because the cache needs their answers.
@@ -105,7 +104,7 @@ func onlyReads(path string, request []byte) bool {
 func (one *passing) Answered(b *rpc.Batch, answer []byte, failure *status.Status) {
 	p := one.p
 	p.held.Add(-one.held)
-	if one.led && failure != nil && isNoLeader(failure.Err()) && !p.originOfCall(one.call).identity.needsLeader {
+	if one.led && failure != nil && isNoLeader(failure.Err()) {
 		one.refused++
 		one.again()
 		return
@@ -252,10 +251,9 @@ func (p *Proxy) forward(ctx context.Context, md metadata.MD, path string, reques
 // invokeLed makes a unary call with invoke. As in passing.send, a member without a leader refuses the call, and
 // the next member gets it. That is limited to methods that such a member refuses before they have any effect.
 func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, request raw) (answer raw, err error) {
-	md, _ := metadata.FromOutgoingContext(ctx)
-	if n := len(p.endpoints()); n > 1 && len(md["hasleader"]) == 0 && (quick[path] || path == authenticatePath) {
-		led := metadata.AppendToOutgoingContext(ctx, "hasleader", "true")
-		for range 2 * n {
+	if p.seeksLeader(0) && (quick[path] || path == authenticatePath) {
+		led := requireLeader(ctx)
+		for refused := 0; p.seeksLeader(refused); refused++ {
 			if answer, err = invoke(led, path, request); !isNoLeader(err) {
 				return answer, err
 			}

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -148,7 +147,7 @@ func (g *group) follow(leaderless bool) error {
 	ctx, end := context.WithCancelCause(g.ctx)
 	cancel := func() { end(nil) }
 	if !leaderless && len(g.p.endpoints()) > 1 {
-		ctx = metadata.AppendToOutgoingContext(ctx, "hasleader", "true")
+		ctx = requireLeader(ctx)
 	}
 	up, err := g.mu.creation.open(ctx, g.p, watchPath, grpc.WaitForReady(true))
 	if err != nil {

@@ -1,0 +1,115 @@
+package grpcproxy
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"etcd.alt/api/errs"
+	pb "etcd.alt/api/etcdserverpb"
+)
+
+// refusing answers each call as a member without a leader does. It counts the calls.
+func refusing(calls *atomic.Int64) func(grpc.ServerStream) error {
+	return func(grpc.ServerStream) error {
+		calls.Add(1)
+		return status.Error(errs.Status(errs.NoLeader))
+	}
+}
+
+// ledCall makes a call that requires a leader.
+type ledCall func(ctx context.Context, conn *grpc.ClientConn) error
+
+func ledUnary(path string, request any) ledCall {
+	return func(ctx context.Context, conn *grpc.ClientConn) error {
+		return conn.Invoke(requireLeader(ctx), path, request, new(pb.ResponseHeader))
+	}
+}
+
+// ledStream returns a call that waits for the first response of a stream.
+func ledStream(path string, request, response any) ledCall {
+	return func(ctx context.Context, conn *grpc.ClientConn) error {
+		ctx, cancel := context.WithCancel(requireLeader(ctx))
+		defer cancel()
+		s, err := conn.NewStream(ctx, bidi, path)
+		if err != nil {
+			return err
+		}
+		_ = s.SendMsg(request) // RecvMsg returns the stream's error
+		return s.RecvMsg(response)
+	}
+}
+
+// ledStreams has a call for each way in which the proxy opens streams.
+func ledStreams() map[string]ledCall {
+	watch := func(start int64) ledCall {
+		create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: start}}
+		return ledStream(watchPath, &pb.WatchRequest{RequestUnion: create}, &pb.WatchResponse{})
+	}
+	return map[string]ledCall{
+		"watch":           watch(0),
+		"watch from past": watch(1),
+		"renewal":         ledStream(keepAlivePath, &pb.LeaseKeepAliveRequest{ID: 7}, &pb.LeaseKeepAliveResponse{}),
+	}
+}
+
+// ledCalls adds the ways of unary calls.
+func ledCalls() map[string]ledCall {
+	all := ledStreams()
+	all["put"] = ledUnary(putPath, &pb.PutRequest{Key: []byte("k")})
+	all["large put"] = ledUnary(putPath, &pb.PutRequest{Key: []byte("k"), Value: []byte(strings.Repeat("v", 100<<10))})
+	all["get"] = ledUnary(rangePath, &pb.RangeRequest{Key: []byte("k")})
+	all["serializable get"] = ledUnary(rangePath, &pb.RangeRequest{Key: []byte("k"), Serializable: true})
+	return all
+}
+
+// between returns a rig with a proxy for these members.
+func between(t *testing.T, members ...string) *rig {
+	r := to(t, members[0])
+	require.NoError(t, r.p.SetEndpoints(members))
+	return r
+}
+
+func TestRequireLeader_GoesOnAtAMemberThatHasOne(t *testing.T) {
+	t.Parallel()
+	healthy := startMember(t)
+	for name, call := range ledCalls() {
+		t.Run(name, func(t *testing.T) {
+			var refusals atomic.Int64
+			r := between(t, healthy, fakeMember(t, refusing(&refusals)))
+			_, err := r.client(r.proxy).Put(r.ctx, "k", "") // waits for a connection
+			require.NoError(t, err)
+			for refusals.Store(0); refusals.Load() < 3; { // the members take turns
+				require.NoError(t, call(r.ctx, r.conn))
+			}
+		})
+	}
+}
+
+func TestRequireLeader_FailsIfNoMemberHasOne(t *testing.T) {
+	t.Parallel()
+	var refusals atomic.Int64
+	a, b := fakeMember(t, refusing(&refusals)), fakeMember(t, refusing(&refusals))
+	for name, call := range ledCalls() {
+		r := between(t, a, b)
+		require.ErrorContains(t, call(r.ctx, r.conn), errs.NoLeader.Error(), name)
+	}
+}
+
+// The member has no leader because the other one has failed, and the proxy still has a connection to that one.
+func TestRequireLeader_FailsIfTheOtherMemberIsSilent(t *testing.T) {
+	t.Parallel()
+	for name, call := range ledStreams() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var refusals atomic.Int64
+			r := between(t, fakeMember(t, refusing(&refusals)), fakeMember(t, hangs))
+			require.ErrorContains(t, call(r.ctx, r.conn), errs.NoLeader.Error())
+		})
+	}
+}
