@@ -20,6 +20,7 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
 	memberid "etcd.alt/internal/member"
+	"etcd.alt/test/fault/disk"
 	"etcd.alt/test/fault/network"
 	"etcd.alt/test/member"
 )
@@ -54,6 +55,8 @@ type host struct {
 	life   atomic.Int64 // changes whenever the member is started or killed
 	up     bool
 	paused bool
+	disk   disk.Disk
+	hung   bool // syncs hang, so the member cannot stop in order
 }
 
 // settings has the settings of a cluster.
@@ -81,6 +84,9 @@ func TestMain(m *testing.M) {
 // build builds etcd once, and returns its path.
 var build func() (string, error)
 
+// noDiskFaults returns the reason if this machine does not allow faults of disks.
+var noDiskFaults = sync.OnceValue(disk.Check)
+
 // start builds etcd and starts a cluster. It returns when the cluster serves. If the test
 // fails, the logs are kept.
 func start(t *testing.T, s settings) *cluster {
@@ -98,6 +104,9 @@ func start(t *testing.T, s settings) *cluster {
 	for i := range size {
 		url := "http://" + w.Door(i)
 		h := &host{Member: member.Of(t, binary)}
+		if noDiskFaults() == nil {
+			h.UseStarter(h.disk.Start)
+		}
 		h.id.Store(memberid.ID([]string{url}, token))
 		listen := member.FreeAddress(t)
 		h.Args("--name", name(i), "--listen-peer-urls", "http://"+listen, "--initial-advertise-peer-urls", url, "--initial-cluster-token", token,
@@ -205,7 +214,7 @@ func (c *cluster) kill(i int) {
 // stop stops a member with a signal, as an operator would.
 func (c *cluster) stop(i int) {
 	h := c.hosts[i]
-	if !h.up || h.paused {
+	if !h.up || h.paused || h.hung {
 		return
 	}
 	c.say("%s is to stop", name(i))
@@ -317,6 +326,13 @@ func (c *cluster) cut(a, b int, rule network.Rule) {
 	c.link(b, a, rule)
 }
 
+// setDisk sets the rule of a member's disk.
+func (c *cluster) setDisk(i int, rule disk.Rule) {
+	c.say("disk of %s: %+v", name(i), rule)
+	c.hosts[i].disk.Set(rule)
+	c.hosts[i].hung = rule.Hang
+}
+
 // say records an event of the test.
 func (c *cluster) say(format string, args ...any) {
 	c.said = append(c.said, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
@@ -326,7 +342,9 @@ func (c *cluster) say(format string, args ...any) {
 func (c *cluster) heal() {
 	c.say("all is healed")
 	c.network.Heal()
-	for i := range size {
+	for i, h := range c.hosts {
+		h.disk.Set(disk.Rule{})
+		h.hung = false
 		c.resume(i)
 		c.launch(i)
 	}

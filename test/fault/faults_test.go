@@ -3,8 +3,13 @@ package fault
 import (
 	"context"
 	"fmt"
+	"syscall"
+	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/test/fault/disk"
 	"etcd.alt/test/fault/history"
 	"etcd.alt/test/fault/network"
 )
@@ -28,7 +33,17 @@ var faults = []fault{
 	{"stop of one", 3, func(r *run) { r.c.pause(r.anyone()) }},
 	{"stop of the leader", 3, func(r *run) { r.c.pause(r.leader()) }},
 	{"stop of two", 1, func(r *run) { a, b := r.two(); r.c.pause(a); r.c.pause(b) }},
-	{"slow disk", 2, slow},
+	{"short stops", 2, shortStops},
+	{"slow syncs", 2, func(r *run) {
+		r.c.setDisk(r.leaderOrAnyone(), disk.Rule{Delay: time.Duration(10+r.rng.IntN(200)) * time.Millisecond})
+	}},
+	{"syncs of one hang", 3, func(r *run) { r.c.setDisk(r.leaderOrAnyone(), disk.Rule{Hang: true}) }},
+	{"syncs of two hang", 1, func(r *run) {
+		a, b := r.two()
+		r.c.setDisk(a, disk.Rule{Hang: true})
+		r.c.setDisk(b, disk.Rule{Hang: true})
+	}},
+	{"syncs of one fail", 2, failSyncs},
 	{"restart in order", 2, func(r *run) { i := r.anyone(); r.c.stop(i); r.c.launch(i) }},
 	{"leadership moved", 3, moveLeader},
 	{"one cut off", 3, func(r *run) { r.isolate(r.anyone(), both, r.loss()) }},
@@ -64,6 +79,14 @@ func (r *run) leader() int {
 	return r.anyone()
 }
 
+// leaderOrAnyone returns the leader or a random member, with equal odds.
+func (r *run) leaderOrAnyone() int {
+	if r.rng.IntN(2) == 0 {
+		return r.anyone()
+	}
+	return r.leader()
+}
+
 // loss returns a random rule that loses bytes: for ever, or until the link is healed.
 func (r *run) loss() network.Rule {
 	if r.rng.IntN(2) == 0 {
@@ -96,12 +119,35 @@ func (r *run) isolate(i int, w way, rule network.Rule) {
 	}
 }
 
-// slow repeatedly suspends a member for a moment, like one with a slow disk.
-func slow(r *run) {
-	i := r.leader()
-	if r.rng.IntN(2) == 0 {
-		i = r.anyone()
+// failSyncs fails all syncs of a member for a while. If the member stops meanwhile, it must do so in order. Otherwise it is killed.
+func failSyncs(r *run) {
+	i := r.leaderOrAnyone()
+	h := r.c.hosts[i]
+	if !h.up {
+		return
 	}
+	r.c.setDisk(i, disk.Rule{Fail: syscall.EIO})
+	select {
+	case <-h.Exited():
+		r.brought["stops after a failed sync"]++
+		requireOrderlyFailure(r.c.t, h)
+	case <-time.After(time.Second):
+	}
+	r.c.kill(i)
+	r.c.setDisk(i, disk.Rule{})
+}
+
+// requireOrderlyFailure checks that a process has ended with an error, and without a panic.
+func requireOrderlyFailure(t *testing.T, h *host) {
+	t.Helper()
+	require.EqualError(t, h.Err(), "exit status 1")
+	require.NotContains(t, h.Log(), "panic", "the member ended in disorder")
+	require.NotContains(t, h.Log(), "goroutine ", "the member ended in disorder")
+}
+
+// shortStops repeatedly suspends a member for a moment.
+func shortStops(r *run) {
+	i := r.leaderOrAnyone()
 	for range 5 + r.rng.IntN(10) {
 		r.c.pause(i)
 		r.sleep(20, 200)
@@ -174,10 +220,6 @@ func (r *run) replace() {
 	r.c.heal()
 	r.c.awaitServing(patience)
 	r.brought["member replaced"]++
-	i := r.anyone()
-	if r.rng.IntN(2) == 0 {
-		i = r.leader()
-	}
-	r.c.replace(i)
+	r.c.replace(r.leaderOrAnyone())
 	r.c.awaitServing(patience)
 }

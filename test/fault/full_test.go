@@ -70,12 +70,9 @@ func (r *run) fill(disk string, leads bool) {
 		r.record.do(c.asks[1+n%2], o, 5*time.Second)
 	}
 	c.kill(small) // it has stopped
-	log := c.hosts[small].Log()
-	lines := strings.Split(strings.TrimSpace(log), "\n")
+	lines := strings.Split(strings.TrimSpace(c.hosts[small].Log()), "\n")
 	t.Logf("leader: %t; %d writes were refused before it ended; its last words: %s", leads, r.refusals()-refused, strings.Join(lines[max(0, len(lines)-3):], "\n"))
-	require.EqualError(t, c.hosts[small].Err(), "exit status 1")
-	require.NotContains(t, log, "panic", "the member ended in disorder")
-	require.NotContains(t, log, "goroutine ", "the member ended in disorder")
+	requireOrderlyFailure(t, c.hosts[small])
 	r.await("the others go on", func() bool {
 		o := &history.Op{Client: workers, Kind: history.Put, Key: r.record.prefix + "0", Value: r.record.value()}
 		return r.record.do(c.asks[1], o, 5*time.Second)

@@ -30,6 +30,7 @@ type Member struct {
 	logFile string
 	address string
 	peer    string
+	starter Starter
 
 	cmd    *exec.Cmd     // nil while it does not run
 	exited chan struct{} // closed when cmd has ended
@@ -69,7 +70,7 @@ func BuildIn(dir string) (binary string, err error) {
 func Of(t testing.TB, binary string) *Member {
 	t.Helper()
 	dir := t.TempDir()
-	m := &Member{t: t, binary: binary, dir: filepath.Join(dir, "data"), logFile: filepath.Join(dir, "log"), address: FreeAddress(t), peer: FreeAddress(t)}
+	m := &Member{t: t, binary: binary, dir: filepath.Join(dir, "data"), logFile: filepath.Join(dir, "log"), address: FreeAddress(t), peer: FreeAddress(t), starter: StartPlain}
 	t.Cleanup(func() {
 		if m.cmd != nil {
 			m.Kill()
@@ -84,6 +85,15 @@ func (m *Member) Args(args ...string) { m.args = append(m.args, args...) }
 
 // Use sets the binary for every later Start or Launch.
 func (m *Member) Use(binary string) { m.binary = binary }
+
+// Starter starts a process, and returns the function that waits for its end.
+type Starter func(cmd *exec.Cmd) (wait func() error, err error)
+
+// StartPlain is the default Starter.
+func StartPlain(cmd *exec.Cmd) (wait func() error, err error) { return cmd.Wait, cmd.Start() }
+
+// UseStarter sets the Starter for every later Start or Launch.
+func (m *Member) UseStarter(s Starter) { m.starter = s }
 
 // DataDir returns the data directory.
 func (m *Member) DataDir() string { return m.dir }
@@ -122,14 +132,15 @@ func (m *Member) Launch() {
 	require.NoError(m.t, err)
 	defer log.Close()
 	args := append([]string{"--data-dir", m.dir, "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", "http://" + m.peer}, m.args...)
-	m.cmd = exec.Command(m.binary, args...)
-	m.cmd.Stdout, m.cmd.Stderr = log, log
-	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	require.NoError(m.t, m.cmd.Start())
-	cmd, exited := m.cmd, make(chan struct{})
-	m.exited = exited
+	cmd := exec.Command(m.binary, args...)
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	wait, err := m.starter(cmd)
+	require.NoError(m.t, err)
+	exited := make(chan struct{})
+	m.cmd, m.exited = cmd, exited
 	go func() {
-		m.err = cmd.Wait()
+		m.err = wait()
 		close(exited)
 	}()
 }
