@@ -175,7 +175,11 @@ func (n *Node) learnCommit(m *raftpb.Message, s Status) {
 	if s.Leader != 0 || commit <= s.Commit || commit > n.log.last() || !n.log.mayHave(commit, m.GetLogTerm()) {
 		return
 	}
-	// A heartbeat without a sender passes the commit index to the library. The response is
-	// addressed to raft.None, and collect drops it.
-	_ = n.raw.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), To: proto.Uint64(n.id), Term: proto.Uint64(s.Term), Commit: proto.Uint64(commit)})
+	// An empty append without a sender passes the commit index to the library. The library compares the term
+	// again, because an unfinished write may replace the entry in n.log. The response is addressed to raft.None,
+	// and Appended drops it.
+	_ = n.raw.Step(&raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), To: proto.Uint64(n.id), Term: proto.Uint64(s.Term),
+		Index: proto.Uint64(commit), LogTerm: proto.Uint64(m.GetLogTerm()), Commit: proto.Uint64(commit),
+	})
 }

@@ -156,3 +156,37 @@ func TestPreVote_AtAnEmptyNode(t *testing.T) {
 		require.NotZero(t, m.GetTerm(), "%v", m.GetType())
 	}
 }
+
+// A removed member reports that entry 3 of term 2 is committed. The candidate must not commit another entry 3.
+func TestRemoval_ACandidateCommitsOnlyTheReportedEntry(t *testing.T) {
+	for name, c := range map[string]struct {
+		term     uint64 // of the candidate's entry 3 on disk
+		replaced bool   // an unfinished write replaces that entry
+		applied  []string
+	}{
+		"the same entry":          {term: 2, applied: []string{"on disk"}},
+		"another entry":           {term: 3},
+		"an entry being replaced": {term: 2, replaced: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t, 1, hardState(3, 0, 2), 2, []uint64{1, 2, 3, 4, 5}, entry(2, 2, ""), entry(c.term, 3, "on disk"))
+			if c.replaced {
+				require.NoError(t, n.Step(appendFrom(2, 3, 2, 2, 2, entry(3, 3, "never committed"))))
+			}
+			require.NoError(t, n.Campaign())
+			writes := n.Ready().Appends
+			require.NoError(t, n.Step(&raftpb.Message{
+				Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(5), To: proto.Uint64(1), Term: proto.Uint64(4),
+				Commit: proto.Uint64(3), LogTerm: proto.Uint64(2),
+			}))
+			for _, a := range writes {
+				require.NoError(t, n.Appended(a))
+			}
+			sent, applied, _ := settle(t, n)
+			require.Equal(t, c.applied, applied)
+			for _, m := range sent {
+				require.NotZero(t, m.GetTo(), "%v", m.GetType())
+			}
+		})
+	}
+}

@@ -67,7 +67,6 @@ func (n *Node) collect() {
 		rd := n.raw.Ready()
 		for _, m := range rd.Messages {
 			switch m.GetTo() {
-			case raft.None: // see learnCommit
 			case raft.LocalAppendThread:
 				n.out.Appends = append(n.out.Appends, n.newAppend(m))
 			case raft.LocalApplyThread:
@@ -140,6 +139,9 @@ func (n *Node) Appended(a *Append) error {
 	}
 	onlyCommits := a.HardState != nil && !a.MustSync
 	for _, m := range a.responses {
+		if m.GetTo() == raft.None {
+			continue // see learnCommit
+		}
 		if m.GetTo() != n.id {
 			if repeated := n.acked.repeatedBy(m, n.activity.now); !repeated || !onlyCommits {
 				n.ready = n.gate.pass(n.ready, []*raftpb.Message{m})
