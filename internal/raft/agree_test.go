@@ -39,6 +39,7 @@ func TestNode_StopsIfItsLeaderLacksCommittedEntries(t *testing.T) {
 	for name, m := range map[string]*raftpb.Message{
 		"another term":                   appendFrom(2, 5, 2, 3, 1, entry(4, 3, "x")),
 		"another term before the append": appendFrom(2, 5, 3, 2, 1),
+		"a later term, compacted here":   appendFrom(2, 5, 2, 4, 1),
 		"the same term, other data":      appendFrom(2, 5, 2, 3, 1, entry(3, 3, "x")),
 		"other data above the commit":    appendFrom(2, 5, 4, 3, 1, entry(3, 5, "x")),
 		"another kind of entry":          appendFrom(2, 5, 2, 3, 1, &raftpb.Entry{Type: raftpb.EntryConfChange.Enum(), Term: proto.Uint64(3), Index: proto.Uint64(3), Data: []byte("a")}),
@@ -52,6 +53,16 @@ func TestNode_StopsIfItsLeaderLacksCommittedEntries(t *testing.T) {
 			require.Empty(t, sent)
 		})
 	}
+}
+
+func TestNode_StopsIfItsLeaderReplacesTheLastCommittedEntry(t *testing.T) {
+	unapplied := newNode(t, 1, hardState(3, 0, 5), 1, []uint64{1, 2, 3}, history("a", 5, 1)...)
+	require.ErrorIs(t, unapplied.Step(appendFrom(2, 5, 4, 3, 1, entry(4, 5, "x"))), ErrDiverged, "committed before the start")
+
+	n := follower(t)
+	require.NoError(t, n.Step(heartbeatFrom(2, 3, 5)))
+	settle(t, n)
+	require.ErrorIs(t, n.Step(appendFrom(2, 5, 4, 3, 1, entry(4, 5, "x"))), ErrDiverged, "committed since the start")
 }
 
 // Entries above the commit index are replaced, as usual.

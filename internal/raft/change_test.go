@@ -20,10 +20,10 @@ func removalOf(t *testing.T, id uint64) (*raftpb.ConfChange, []byte) {
 	return change, data
 }
 
-// leaderOfTwo returns member 1, which leads member 2 in term 2 and has applied entry 2.
-func leaderOfTwo(t *testing.T) *Node {
+// leaderOf returns member 1, which leads up to three voters in term 2 and has applied entry 2.
+func leaderOf(t *testing.T, voters ...uint64) *Node {
 	t.Helper()
-	n := newNode(t, 1, hardState(1, 0, 1), 1, []uint64{1, 2})
+	n := newNode(t, 1, hardState(1, 0, 1), 1, voters)
 	require.NoError(t, n.Campaign())
 	settle(t, n)
 	require.NoError(t, n.Step(vote(2, 1, 2)))
@@ -38,7 +38,7 @@ func leaderOfTwo(t *testing.T) *Node {
 // write, and answers its client, before the leader has applied the write. The leader is the only
 // voter when it has applied the removal. A read there must still see the write.
 func TestCanReadLocally_NotBeforeTheWritesOfARemovedMember(t *testing.T) {
-	n := leaderOfTwo(t)
+	n := leaderOf(t, 1, 2)
 	change, data := removalOf(t, 2)
 	require.NoError(t, n.ProposeChange(data))
 	require.NoError(t, n.Propose([]*raftpb.Entry{{Data: []byte("a write")}}))
@@ -75,7 +75,7 @@ func TestCanReadLocally_NotBeforeTheWritesOfARemovedMember(t *testing.T) {
 // The second of two members is removed and stops. Then the leader loses its power, and all that
 // was not synced. It must be able to continue alone.
 func TestRemoval_OfTheSecondMemberSurvivesAPowerCut(t *testing.T) {
-	n := leaderOfTwo(t)
+	n := leaderOf(t, 1, 2)
 	change, data := removalOf(t, 2)
 	require.NoError(t, n.ProposeChange(data))
 	disk := Config{
@@ -144,15 +144,10 @@ func TestConfChange_DoesNotWaitForAReplacedOne(t *testing.T) {
 // applies that one when the commit is on disk, like any other.
 func TestConfChange_CommitIsSyncedBesideTheNextChange(t *testing.T) {
 	_, data := removalOf(t, 3)
-	change := func(index uint64) *raftpb.Entry {
-		e := entry(2, index, string(data))
-		e.Type = raftpb.EntryConfChange.Enum()
-		return e
-	}
 	n := newNode(t, 1, hardState(1, 0, 1), 1, []uint64{1, 2, 3})
-	require.NoError(t, n.Step(appendFrom(2, 2, 1, 1, 1, change(2))))
+	require.NoError(t, n.Step(appendFrom(2, 2, 1, 1, 1, changeAt(2, 2, data))))
 	settle(t, n)
-	require.NoError(t, n.Step(appendFrom(2, 2, 2, 2, 2, change(3))))
+	require.NoError(t, n.Step(appendFrom(2, 2, 2, 2, 2, changeAt(2, 3, data))))
 	out := n.Ready()
 	require.Len(t, out.Applies, 1)
 	require.Len(t, out.Appends, 1)
@@ -182,7 +177,7 @@ func TestStepProposals_AChangeWaitsForANewLeadersFirstEntry(t *testing.T) {
 // Two followers forward changes to the leader at the same time. The second one waits until the first
 // is applied. Otherwise its client would wait for a timeout.
 func TestStepProposals_AChangeWaitsForTheOneBefore(t *testing.T) {
-	n := leaderOfTwo(t)
+	n := leaderOf(t, 1, 2)
 	change, data := removalOf(t, 3)
 	change.NodeId = proto.Uint64(0) // the state machine refuses it
 	forwarded := func() *raftpb.Message {
@@ -255,4 +250,87 @@ func TestTransferToBest_AvoidsAVoterThatHasGoneSilent(t *testing.T) {
 	require.Len(t, sent, 1)
 	require.Equal(t, raftpb.MsgTimeoutNow, sent[0].GetType())
 	require.EqualValues(t, 3, sent[0].GetTo())
+}
+
+func changeAt(term, index uint64, data []byte) *raftpb.Entry {
+	e := entry(term, index, string(data))
+	e.Type = raftpb.EntryConfChange.Enum()
+	return e
+}
+
+// A leader removes itself in entry 3, and commits entry 4 with it. Member 2 has only entry 3.
+func TestConfChange_CommitIsSentAfterItsSyncAndUpToTheMatch(t *testing.T) {
+	n := leaderOf(t, 1, 2, 3)
+	change, data := removalOf(t, 1)
+	require.NoError(t, n.ProposeChange(data))
+	require.NoError(t, n.Propose([]*raftpb.Entry{{Data: []byte("a write")}}))
+	settle(t, n)
+	require.NoError(t, n.Step(acknowledgement(3, 2, 4)))
+	require.NoError(t, n.Step(acknowledgement(2, 2, 3)))
+	commits := func(sent []*raftpb.Message) map[uint64]uint64 {
+		to := map[uint64]uint64{}
+		for _, m := range sent {
+			to[m.GetTo()] = max(to[m.GetTo()], m.GetCommit())
+		}
+		return to
+	}
+	out := n.Ready()
+	require.Equal(t, map[uint64]uint64{2: 2, 3: 2}, commits(out.Send))
+	require.NoError(t, n.Appended(out.Appends[0]))
+	require.Equal(t, map[uint64]uint64{2: 3, 3: 4}, commits(n.Ready().Send))
+	_, err := n.Applied(out.Applies[0], []*raftpb.ConfChange{change})
+	require.NoError(t, err)
+	require.Equal(t, map[uint64]uint64{2: 3, 3: 4}, commits(n.FinalHeartbeats()))
+}
+
+func TestConfChange_CommitIsSyncedAfterARestart(t *testing.T) {
+	_, data := removalOf(t, 3)
+	n := newNode(t, 1, hardState(2, 0, 1), 1, []uint64{1, 2, 3}, changeAt(2, 2, data))
+	require.NoError(t, n.Step(heartbeatFrom(2, 2, 2)))
+	require.True(t, n.Ready().Appends[0].MustSync)
+}
+
+// A snapshot arrives while an older change is being applied. The snapshot makes this member a learner.
+func TestConfChange_DoesNotAlterTheConfigurationOfASnapshot(t *testing.T) {
+	change, data := removalOf(t, 3)
+	n := newNode(t, 1, hardState(2, 0, 2), 1, []uint64{1, 2, 3}, changeAt(2, 2, data))
+	older := n.Ready().Applies[0]
+	require.NoError(t, n.Step(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(2), Term: proto.Uint64(2), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+		Index: proto.Uint64(9), Term: proto.Uint64(2), ConfState: &raftpb.ConfState{Voters: []uint64{2, 3, 4}, Learners: []uint64{1}}}}}))
+	install := n.Ready().Appends[0]
+	require.True(t, install.MustSync)
+	conf, err := n.Applied(older, []*raftpb.ConfChange{change})
+	require.NoError(t, err)
+	require.Nil(t, conf)
+	require.NoError(t, n.Appended(install))
+	require.True(t, n.Status().Learner)
+
+	change, data = removalOf(t, 4)
+	require.NoError(t, n.Step(appendFrom(2, 2, 9, 2, 10, changeAt(2, 10, data))))
+	settle(t, n, change)
+	require.Equal(t, []uint64{2, 3}, n.conf.GetVoters())
+}
+
+func TestOutdated_RejectsAChangeCheckedBeforeTheLastOne(t *testing.T) {
+	n := leaderOf(t, 1, 2, 3)
+	change, data := removalOf(t, 3)
+	require.NoError(t, n.ProposeChange(data))
+	settle(t, n)
+	require.NoError(t, n.Step(acknowledgement(2, 2, 3)))
+	settle(t, n, change)
+	for checkedAt, hint := range map[uint64]uint64{0: 0, 2: 3, 3: 0} {
+		require.Equal(t, hint, n.Outdated(&raftpb.Message{Index: &checkedAt}).GetRejectHint(), "checked at %d", checkedAt)
+	}
+}
+
+// The new voter may apply the change first, and acknowledge writes.
+func TestCanReadLocally_NotWithAnUnappliedChange(t *testing.T) {
+	n := newNode(t, 1, hardState(1, 1, 1), 1, []uint64{1})
+	require.NoError(t, n.Campaign())
+	settle(t, n)
+	data, err := proto.Marshal(&raftpb.ConfChange{Type: raftpb.ConfChangeAddNode.Enum(), NodeId: proto.Uint64(2)})
+	require.NoError(t, err)
+	require.NoError(t, n.ProposeChange(data))
+	n.Ready()
+	require.False(t, n.CanReadLocally())
 }

@@ -29,8 +29,8 @@ func newNode(t *testing.T, id uint64, hs *raftpb.HardState, applied uint64, vote
 }
 
 // settle does all work of a Node. It returns the sent messages, the applied entries and the
-// answered reads.
-func settle(t *testing.T, n *Node) (sent []*raftpb.Message, applied []string, reads []Read) {
+// answered reads. Each apply task is returned with changes.
+func settle(t *testing.T, n *Node, changes ...*raftpb.ConfChange) (sent []*raftpb.Message, applied []string, reads []Read) {
 	t.Helper()
 	for {
 		out := n.Ready()
@@ -45,7 +45,7 @@ func settle(t *testing.T, n *Node) (sent []*raftpb.Message, applied []string, re
 					applied = append(applied, string(e.GetData()))
 				}
 			}
-			_, err := n.Applied(a, nil)
+			_, err := n.Applied(a, changes)
 			require.NoError(t, err)
 		}
 		if len(out.Send)+len(out.Appends)+len(out.Applies)+len(out.Reads) == 0 {
@@ -84,6 +84,43 @@ func TestTerm_IsSyncedBeforeMessagesAreSent(t *testing.T) {
 	}
 	require.Equal(t, 2, kinds[raftpb.MsgVote])
 	require.Equal(t, 2, kinds[raftpb.MsgApp])
+}
+
+func TestTerm_ASyncReleasesNoMessageOfALaterTerm(t *testing.T) {
+	n := follower(t)
+	require.NoError(t, n.Step(heartbeatFrom(2, 4, 0)))
+	first := n.Ready().Appends[0]
+	require.NoError(t, n.Step(heartbeatFrom(3, 5, 0)))
+	require.Empty(t, n.Ready().Send)
+	require.NoError(t, n.Appended(first))
+	sent := n.Ready().Send
+	require.Len(t, sent, 1)
+	require.EqualValues(t, 4, sent[0].GetTerm())
+}
+
+func TestVote_InAKnownTermIsSynced(t *testing.T) {
+	n := follower(t)
+	require.NoError(t, n.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: proto.Uint64(2), Term: proto.Uint64(3), Index: proto.Uint64(5), LogTerm: proto.Uint64(3)}))
+	out := n.Ready()
+	require.Empty(t, out.Send)
+	require.EqualValues(t, 2, out.Appends[0].HardState.GetVote())
+	require.True(t, out.Appends[0].MustSync)
+}
+
+func TestLeader_StepsDownWithoutAQuorum(t *testing.T) {
+	n := leaderOf(t, 1, 2, 3)
+	for range 20 { // two election timeouts
+		n.Tick()
+	}
+	require.False(t, n.Status().IsLeader)
+}
+
+// The state of an offered snapshot may be ahead of the applied index that the Node knows.
+func TestCompact_KeepsUnappliedEntries(t *testing.T) {
+	n := follower(t)
+	n.Offer(&raftpb.SnapshotMetadata{Index: proto.Uint64(5)})
+	n.Compact(5)
+	require.EqualValues(t, 5, n.First())
 }
 
 // A leader's own removal is applied while it writes an append. It acknowledges the append like
@@ -181,6 +218,10 @@ func TestNew_RefusesALostLog(t *testing.T) {
 	require.ErrorContains(t, err, "commit index 9 is above the last entry 1")
 	_, err = New(Config{ID: 1, ElectionTicks: 10, HeartbeatTicks: 1, PrevIndex: 5, PrevTerm: 1, Applied: 3})
 	require.ErrorContains(t, err, "applied index 3 is below the log")
+}
+
+func TestHeartbeat_AboveTheLogStopsTheMember(t *testing.T) {
+	require.ErrorIs(t, follower(t).Step(heartbeatFrom(2, 5, 6)), ErrLogLost)
 }
 
 // Bootstrap entries are in the log and committed. Applying them makes the configuration.

@@ -190,3 +190,19 @@ func TestRemoval_ACandidateCommitsOnlyTheReportedEntry(t *testing.T) {
 		})
 	}
 }
+
+func TestRemoval_ReportsNoUncommittedEntry(t *testing.T) {
+	gone := newNode(t, 1, hardState(3, 0, 3), 3, []uint64{2}, history("a", 4, 1)...)
+	require.False(t, gone.IsSoleVoter())
+	require.NoError(t, gone.Step(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: proto.Uint64(2), Term: proto.Uint64(4), Index: proto.Uint64(4), LogTerm: proto.Uint64(3)}))
+	require.EqualValues(t, 3, gone.Ready().Send[0].GetCommit())
+}
+
+func TestRemoval_CountsOnlyRefusalsOfVoters(t *testing.T) {
+	n, err := New(Config{ID: 1, ElectionTicks: 10, HeartbeatTicks: 1, ConfState: &raftpb.ConfState{Voters: []uint64{2, 3}, Learners: []uint64{4}}})
+	require.NoError(t, err)
+	require.True(t, n.MayLeave(2))
+	require.False(t, n.MayLeave(4))
+	require.False(t, n.MostRefuse([]uint64{2, 4}))
+	require.True(t, n.MostRefuse([]uint64{2, 3}))
+}
