@@ -61,3 +61,35 @@ func TestLeader_SendsHeartbeatsWhileItsCommitIndexIsWritten(t *testing.T) {
 		require.EqualValues(t, 3, heartbeats.Load())
 	})
 }
+
+func TestAppendStage_SyncsIfAnyTaskNeedsIt(t *testing.T) {
+	f := newStepped(t)
+	f.core.WriteLog([]*raft.Append{{Entries: []*raftpb.Entry{entryOf(1, 1, nil)}, MustSync: true}, {}})
+	require.Len(t, f.synced().Entries, 1)
+}
+
+// The answer to an empty append needs no write, but it acknowledges the entries before it.
+func TestAppendStage_IsNotOvertakenByAnAcknowledgement(t *testing.T) {
+	f := newStepped(t)
+	f.write(1)
+	f.sent, f.core.appends.lastSync = nil, 2*slowSync
+	f.write(2)
+	f.receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(uint64(2)), LogTerm: new(uint64(1))})
+	require.Empty(t, f.sent)
+	f.runStages()
+	require.EqualValues(t, 2, f.sent[0].GetIndex())
+}
+
+// The log refuses a commit index that decreases, and the member would end.
+func TestAppendStage_DropsAParkedCommitThatIsOutdated(t *testing.T) {
+	for last, outdate := range map[uint64]func(*stepped){2: func(f *stepped) { f.commit(2, 1) }, 9: (*stepped).snapshot} {
+		f := newStepped(t)
+		f.write(1)
+		f.receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Commit: new(uint64(1))})
+		require.NotNil(t, f.core.appends.parked)
+		outdate(f)
+		f.runStages()
+		f.write(last + 1)
+		require.Equal(t, last, f.synced().HardState.GetCommit())
+	}
+}

@@ -89,3 +89,13 @@ func TestFinish_ReturnsAFailureOfTheLastTask(t *testing.T) {
 		require.Error(t, core.Finish(false), name)
 	}
 }
+
+func TestAppendStage_AcknowledgesNothingAfterAFailedSync(t *testing.T) {
+	f := newStepped(t)
+	var err error
+	f.core.c.Log, err = wal.Create(wal.Options{FS: f.fs, Dir: "failing", AroundSync: func(func() error) error { return syscall.EIO }}, wal.Position{}, nil)
+	require.NoError(t, err)
+	require.NoError(t, f.core.Receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: proto.Uint64(2), Term: proto.Uint64(1), Entries: []*raftpb.Entry{entryOf(1, 1, nil)}}))
+	require.ErrorIs(t, f.core.Turn(), syscall.EIO)
+	require.Empty(t, f.sent)
+}

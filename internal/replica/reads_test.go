@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"encoding/binary"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -125,5 +126,20 @@ func TestBarrier_IgnoresAnAnswerOfAnEarlierTerm(t *testing.T) {
 	require.NoError(t, core.Turn())
 	receive(raftpb.MsgReadIndexResp, 2, round)
 	require.NoError(t, core.Turn())
+	require.Equal(t, told{n: 1}, read)
+}
+
+func TestBarrier_WaitsForTheApplyStage(t *testing.T) {
+	f := newStepped(t)
+	f.busy = true
+	f.commit(1, 1)
+	var read told
+	require.NoError(t, f.core.Read(&read))
+	require.NoError(t, f.core.Turn())
+	round := f.sent[len(f.sent)-1].GetEntries()
+	require.Equal(t, f.core.c.FirstRead+1, binary.BigEndian.Uint64(round[0].GetData()))
+	f.receive(&raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), Index: new(uint64(1)), Entries: round})
+	require.Zero(t, read.n)
+	f.runStages()
 	require.Equal(t, told{n: 1}, read)
 }

@@ -70,3 +70,16 @@ func TestRelay_KeepsOneRequestAboveItsLimit(t *testing.T) {
 		require.Equal(t, kept, len(core.relayed.messages))
 	}
 }
+
+// The leader knows its configuration as of entry 5. Member 2 has checked its change at entry 4.
+func TestRelay_RejectsAnOutdatedChange(t *testing.T) {
+	core, _, _ := sendingSnapshot(t, 1000)
+	var sent []*raftpb.Message
+	core.c.Send = func(messages []*raftpb.Message) { sent = append(sent, messages...) }
+	require.NoError(t, core.Receive(&raftpb.Message{
+		Type: raftpb.MsgProp.Enum(), From: proto.Uint64(2), Index: proto.Uint64(4), Entries: []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum()}},
+	}))
+	require.NoError(t, core.Turn())
+	require.Len(t, sent, 1)
+	require.EqualValues(t, 5, sent[0].GetRejectHint())
+}

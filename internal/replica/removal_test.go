@@ -74,6 +74,8 @@ func TestRemoval_IsAppliedWhenItsCommitIsOnDisk(t *testing.T) {
 	require.EqualValues(t, 2, core.Status().Commit)
 	require.Len(t, stages.appends, 1)
 	require.EqualValues(t, 2, stages.appends[0].HardState.GetCommit())
+	core.Tick()
+	require.NoError(t, core.Turn())
 	require.False(t, state.removed)
 	require.Empty(t, stages.applies)
 
@@ -84,4 +86,15 @@ func TestRemoval_IsAppliedWhenItsCommitIsOnDisk(t *testing.T) {
 	require.NoError(t, core.Turn())
 	require.True(t, state.removed)
 	require.True(t, core.Status().CanReadLocally)
+}
+
+func TestConfChange_EndsTheMemberIfStateAndRaftDisagree(t *testing.T) {
+	core, _ := follower(t, nil)
+	core.c.State = &shrinking{} // it loses member 2
+	data, err := proto.Marshal(&raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: proto.Uint64(3)})
+	require.NoError(t, err)
+	change := entryOf(1, 1, data)
+	change.Type = raftpb.EntryConfChange.Enum()
+	require.NoError(t, core.Receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: proto.Uint64(2), Term: proto.Uint64(1), Commit: proto.Uint64(1), Entries: []*raftpb.Entry{change}}))
+	require.ErrorContains(t, core.Turn(), "raft has the configuration")
 }

@@ -18,17 +18,19 @@ type stepped struct {
 	State           // methods that the tests do not reach
 	t               *testing.T
 	core            *Core
-	fs              vfs.FS
+	fs              *vfs.MemFS
 	waiting         []func() // tasks of the stages
 	durable         uint64
 	busy            bool
 	sweeps, flushes int
 	garbage         int      // the number of sweeps until none is left
 	dropped         []uint64 // indexes of snapshots
+	sent            []*raftpb.Message
+	atInstall       *wal.Content // the synced log when the state was replaced
 }
 
 func newStepped(t *testing.T) *stepped {
-	f := &stepped{t: t, fs: vfs.NewMem()}
+	f := &stepped{t: t, fs: vfs.NewCrashableMem()}
 	log, err := wal.Create(wal.Options{FS: f.fs, Dir: "log", ClusterID: 1, MemberID: 1, SegmentBytes: 16 << 10}, wal.Position{}, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, log.Close()) })
@@ -36,7 +38,7 @@ func newStepped(t *testing.T) *stepped {
 	require.NoError(t, err)
 	f.core = NewCore(Config{
 		Node: node, Log: log, State: (*steppedState)(f), OnAnswered: func() {}, Now: func() time.Duration { return 0 },
-		Send: func([]*raftpb.Message) {}, RequestTicks: 50, RetryTicks: 5,
+		Send: func(m []*raftpb.Message) { f.sent = append(f.sent, m...) }, RequestTicks: 50, RetryTicks: 5, FirstRead: 100,
 	}, (*steppedStages)(f))
 	return f
 }
@@ -54,6 +56,25 @@ func (f *stepped) commit(index uint64, size int) {
 		Type: raftpb.MsgApp.Enum(), Index: proto.Uint64(index - 1), LogTerm: proto.Uint64(min(index-1, 1)), Commit: proto.Uint64(index),
 		Entries: []*raftpb.Entry{entryOf(1, index, make([]byte, size))},
 	})
+}
+
+// write gives the Core the next entry, without a commit index.
+func (f *stepped) write(index uint64) {
+	f.receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(index - 1), LogTerm: new(min(index-1, 1)), Entries: []*raftpb.Entry{entryOf(1, index, nil)}})
+}
+
+// snapshot gives the Core a snapshot that ends with entry 9.
+func (f *stepped) snapshot() {
+	f.receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+		Index: proto.Uint64(9), Term: proto.Uint64(1), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}},
+	}}})
+}
+
+// synced returns the log that a power cut would leave.
+func (f *stepped) synced() *wal.Content {
+	content, err := wal.Read(f.fs.CrashClone(vfs.CrashCloneCfg{}), "log")
+	require.NoError(f.t, err)
+	return content
 }
 
 // runStages runs the tasks of the stages until there are no more.
@@ -87,12 +108,16 @@ type steppedState stepped
 func (s *steppedState) Apply([]*raftpb.Entry, func(uint64) bool, func(uint64, any, error)) ([]*raftpb.ConfChange, *raftpb.ConfState, error) {
 	return nil, nil, nil
 }
-func (s *steppedState) Durable() uint64                        { return s.durable }
-func (s *steppedState) Busy() bool                             { return s.busy }
-func (s *steppedState) Sweep() (bool, error)                   { s.sweeps++; return s.sweeps < s.garbage, nil }
-func (s *steppedState) Flush() error                           { s.flushes++; return nil }
-func (s *steppedState) Install(*raftpb.SnapshotMetadata) error { return nil }
-func (s *steppedState) Drop(m *raftpb.SnapshotMetadata)        { s.dropped = append(s.dropped, m.GetIndex()) }
+func (s *steppedState) Durable() uint64                 { return s.durable }
+func (s *steppedState) Busy() bool                      { return s.busy }
+func (s *steppedState) Sweep() (bool, error)            { s.sweeps++; return s.sweeps < s.garbage, nil }
+func (s *steppedState) Flush() error                    { s.flushes++; return nil }
+func (s *steppedState) Drop(m *raftpb.SnapshotMetadata) { s.dropped = append(s.dropped, m.GetIndex()) }
+
+func (s *steppedState) Install(*raftpb.SnapshotMetadata) error {
+	s.atInstall = (*stepped)(s).synced()
+	return nil
+}
 
 // The deletion of a segment can take longer than a heartbeat may wait.
 func TestUpkeep_LeavesOldSegmentsToTheAppendStage(t *testing.T) {
@@ -114,14 +139,45 @@ func TestUpkeep_LeavesOldSegmentsToTheAppendStage(t *testing.T) {
 // on the disk: a member keeps only two of them, and then refuses all snapshots.
 func TestInstall_DropsASnapshotThatCameAgain(t *testing.T) {
 	f := newStepped(t)
-	for range 2 {
-		f.receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			Index: proto.Uint64(9), Term: proto.Uint64(1), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}},
-		}}})
-	}
+	f.snapshot()
+	f.snapshot()
 	require.Empty(t, f.dropped, "the install may not have taken its state yet")
 	f.runStages()
 	require.Equal(t, []uint64{9}, f.dropped)
+}
+
+func TestInstall_SyncsItsRecordBeforeAndTheTermAfter(t *testing.T) {
+	f := newStepped(t)
+	f.snapshot()
+	f.runStages()
+	require.NotNil(t, f.atInstall.Installing)
+	require.EqualValues(t, 1, f.synced().HardState.GetTerm())
+}
+
+func TestInstall_WaitsForBothStages(t *testing.T) {
+	for name, occupy := range map[string]func(*stepped){
+		"append": func(f *stepped) { f.core.appends.lastSync = 2 * slowSync },
+		"apply":  func(f *stepped) { f.busy = true },
+	} {
+		f := newStepped(t)
+		occupy(f)
+		f.commit(1, 1)
+		f.snapshot()
+		require.Len(t, f.waiting, 1, name)
+		f.runStages()
+		require.EqualValues(t, 9, f.core.Status().Applied, name)
+	}
+}
+
+func TestApplyStage_IsNotOvertakenByTheLoop(t *testing.T) {
+	f := newStepped(t)
+	f.busy = true
+	f.commit(1, 1)
+	f.busy = false
+	f.commit(2, 1)
+	require.Zero(t, f.core.Status().Applied)
+	f.runStages()
+	require.EqualValues(t, 2, f.core.Status().Applied)
 }
 
 func TestApplyStage_SweepsAndFlushesWhileItIsNeverIdle(t *testing.T) {
