@@ -146,3 +146,19 @@ func TestRelease_KeepsNoFileThatCannotBeUsed(t *testing.T) {
 		require.Empty(t, temporaryFiles(t, o))
 	})
 }
+
+// If the next segment were deleted too, a power cut could leave a gap.
+func TestRelease_FailedSyncOfTheDirectoryIsFinal(t *testing.T) {
+	fs := disk.New()
+	l := released(t, testOptions(fs), 500)
+	require.NoError(t, l.roll())
+	fs.Inject(func(op disk.Op, _ string) error {
+		if op == disk.OpSyncDir {
+			return syscall.EIO
+		}
+		return nil
+	})
+	require.ErrorIs(t, l.Release(l.Last().Index), syscall.EIO)
+	fs.Inject(nil)
+	require.ErrorIs(t, l.Release(l.Last().Index), syscall.EIO)
+}

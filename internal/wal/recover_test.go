@@ -61,3 +61,39 @@ func TestOpen_FailedReadIsNotATornTail(t *testing.T) {
 		require.Len(t, r.Entries, 1)
 	}
 }
+
+// All checksums of headers and batches are valid. The parts do not belong together, or the writer had a bug.
+func TestOpen_RefusesContradictions(t *testing.T) {
+	for reason, damage := range map[string]func(*disk.FS, *Log){
+		"begins after entry {2 7}": func(_ *disk.FS, l *Log) { l.last.Term = 7; require.NoError(t, l.roll()) },
+		"with HardState {1 7 2}":   func(_ *disk.FS, l *Log) { l.now.hard.vote = 7; require.NoError(t, l.roll()) },
+		"with checksum":            func(_ *disk.FS, l *Log) { l.sum++; require.NoError(t, l.roll()) },
+		"the file holds segment 1": func(fs *disk.FS, l *Log) { require.NoError(t, fs.Rename(l.path(1), l.path(2))) },
+		"entry 2 lies at or below Commit 2": func(_ *disk.FS, l *Log) {
+			l.now.hard.commit = 1
+			appendSynced(t, l, Batch{Entries: entries(2, 2, 2)})
+		},
+	} {
+		fs := disk.New()
+		l, err := Create(testOptions(fs), Position{}, nil)
+		require.NoError(t, err)
+		appendSynced(t, l, Batch{Entries: entries(1, 2, 1), HardState: hard(1, 1, 2)})
+		damage(fs, l)
+		_, _, err = Open(testOptions(fs))
+		require.ErrorContains(t, err, reason)
+	}
+}
+
+// A batch of an earlier attempt has the right number and offset, but followed another batch.
+func TestOpen_CutsABatchWithAnotherPredecessor(t *testing.T) {
+	fs := disk.New()
+	l, err := Create(testOptions(fs), Position{}, nil)
+	require.NoError(t, err)
+	appendSynced(t, l, Batch{Entries: entries(1, 1, 2)})
+	l.sum++
+	require.NoError(t, l.Append(Batch{Entries: entries(2, 2, 1)}))
+	_, r, err := Open(testOptions(fs))
+	require.NoError(t, err)
+	require.Len(t, r.Entries, 1)
+	require.NotNil(t, r.Cut)
+}
