@@ -25,17 +25,22 @@ func emptyMachine(t *testing.T) (*Machine, func(*etcdserverpb.InternalRaftReques
 	require.NoError(t, err)
 	m, err := New(s, u, Options{MaxLearners: 1})
 	require.NoError(t, err)
-	var index uint64
 	return m, func(r *etcdserverpb.InternalRaftRequest) *Result {
-		index++
-		r.Header = &etcdserverpb.RequestHeader{ID: index}
-		data, err := r.MarshalVT()
-		require.NoError(t, err)
-		e, err := m.Apply([]*raftpb.Entry{{Index: proto.Uint64(index), Term: proto.Uint64(1), Data: data}}, func(uint64) bool { return true })
-		require.NoError(t, err)
-		require.NoError(t, e.Answers[0].Err)
-		return e.Answers[0].Result
+		a := answerTo(t, m, r)
+		require.NoError(t, a.Err)
+		return a.Result
 	}
+}
+
+// answerTo applies a request as the next entry.
+func answerTo(t *testing.T, m *Machine, r *etcdserverpb.InternalRaftRequest) Answer {
+	index := m.View().Applied + 1
+	r.Header = &etcdserverpb.RequestHeader{ID: index}
+	data, err := r.MarshalVT()
+	require.NoError(t, err)
+	e, err := m.Apply([]*raftpb.Entry{{Index: proto.Uint64(index), Term: proto.Uint64(1), Data: data}}, func(uint64) bool { return true })
+	require.NoError(t, err)
+	return e.Answers[0]
 }
 
 // A physical compaction is done when its own records are deleted. Later compactions
@@ -57,6 +62,7 @@ func TestCompaction_IsNotDelayedByLaterOnes(t *testing.T) {
 		require.NoError(t, err)
 		select {
 		case <-swept:
+			require.GreaterOrEqual(t, int(m.keys.Swept().Records), 2001, "the compaction is done too early")
 			return
 		default:
 		}
