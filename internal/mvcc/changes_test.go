@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/internal/store"
 	"etcd.alt/test/sim/disk"
 )
 
@@ -235,4 +236,16 @@ func TestPrevious_ReadsIntoTheBufferAndCachesNothing(t *testing.T) {
 	require.Equal(t, old, buf)
 	require.Equal(t, cached, view.keyspace.cache.bytes())
 	require.NoError(t, s.Close())
+}
+
+// Only a sweep explains a missing record. Otherwise the store is damaged, and that must not look like a compaction.
+func TestPrevious_ReportsALostRecord(t *testing.T) {
+	s, _ := withKeys(t, 1)
+	u, err := Load(s, 2, 1<<20) // with an empty cache
+	require.NoError(t, err)
+	deleteKeys(t, u, 0, 1)
+	view := commit(t, s, u)
+	view.keyspace.store, _ = withKeys(t, 0)
+	_, err = view.Previous(&u.Changes()[0], nil)
+	require.ErrorIs(t, err, store.ErrNotFound)
 }

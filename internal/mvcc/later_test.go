@@ -119,6 +119,23 @@ func TestUpdate_LaterReadsSeeTheStateOfTheirEntry(t *testing.T) {
 	}
 }
 
+// An earlier operation has raised the revision of the entry. A compaction at that revision must not sweep the previous records.
+func TestHold_KeepsTheRecordsThatItsEntryReplaces(t *testing.T) {
+	s, u := withKeys(t, 1)
+	u.SkipHashes()
+	u.Put([]byte("other"), nil, 0)
+	_, records, err := u.DeleteRange(numbered(0), nil, &Room{})
+	require.NoError(t, err)
+	require.NoError(t, u.Compact(u.End()))
+	commit(t, s, u)
+	release := Hold([]*Listing{records.Later})
+	sweepAll(t, s, u)
+	require.Zero(t, u.Swept().Records)
+	release()
+	sweepAll(t, s, u)
+	require.EqualValues(t, 1, u.Swept().Records)
+}
+
 // operate runs one random operation. There is no room for its result, so that it is read
 // later.
 func operate(t *testing.T, r *rand.Rand, u *Update, oldest int64) (made []*owed) {
@@ -137,7 +154,7 @@ func operate(t *testing.T, r *rand.Rand, u *Update, oldest int64) (made []*owed)
 		} else {
 			require.Empty(t, want.KVs)
 		}
-		u.Put(key, fmt.Append(nil, r.Uint64()), 0)
+		u.Put(key, fmt.Append(nil, r.Uint64()), r.Int64N(2))
 	case 1:
 		want, err := now.Range(&etcdserverpb.RangeRequest{Key: key, RangeEnd: end})
 		require.NoError(t, err)
