@@ -3,6 +3,7 @@ package watch
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -118,6 +119,11 @@ func TestProgress_WaitsForEvents(t *testing.T) {
 	require.Equal(t, []string{"2@2 created"}, hear(s))
 	stream.Cancel(2)
 	require.Equal(t, []string{"2@2 canceled", "-1@2"}, hear(s))
+	// The same holds if the watcher loses its permission.
+	stream.Create(Request{Key: []byte("b"), Start: 9})
+	stream.Ask()
+	stream.Review(func(key, _ []byte) string { return map[string]string{"b": "denied"}[string(key)] })
+	require.Equal(t, []string{"3@2 created", `3@2 canceled "denied"`, "-1@2"}, hear(s))
 }
 
 // The hub stays one revision behind the writes, and the client asks after each write.
@@ -343,4 +349,52 @@ func TestHub_KeepsNoDeliveredEvents(t *testing.T) {
 	require.True(t, s.read().Created)
 	require.Len(t, s.read().Events, 1)
 	require.Empty(t, r.hub.batch.events)
+}
+
+// Step unlocks the hub while it reads previous records. It has found its watchers by then, but has not delivered their events.
+func TestStep_CallsDuringADelivery(t *testing.T) {
+	const events = "0@4 a=2@3(was 1@2) a=3@4(was 2@3)"
+	past := Request{Key: []byte("a"), Start: 3}
+	for name, c := range map[string]struct {
+		during func(*rig, *Stream)
+		want   []string
+	}{
+		"create":   {func(_ *rig, s *Stream) { s.Create(past) }, []string{"1@4 created", events, "1@4 a=2@3 a=3@4"}},
+		"catch up": {func(r *rig, s *Stream) { s.Create(past); r.hub.Next() }, []string{"1@4 created", "1@4 a=2@3 a=3@4", events}},
+		"cancel":   {func(_ *rig, s *Stream) { s.Cancel(0) }, []string{"0@4 canceled"}},
+		"snapshot": {func(r *rig, _ *Stream) { r.replace(func() {}) }, []string{events}}, // the read from the old store fails
+	} {
+		for _, parallel := range []bool{false, true} {
+			r := newRig(t)
+			r.put("a", "1") // 2
+			r.commit()
+			r.load(2) // with an empty cache
+			s, stream := r.client(1000)
+			stream.Create(Request{Key: []byte("a"), Prev: true})
+			hear(s)
+			r.put("a", "2")
+			r.put("a", "3")
+			r.commit()
+			r.hub.prev.slow = parallel
+			r.hub.prev.now = sync.OnceValue(func() time.Time {
+				c.during(r, stream)
+				return time.Time{}
+			})
+			r.settle()
+			require.Equal(t, c.want, hear(s), "%s, parallel: %t", name, parallel)
+		}
+	}
+}
+
+// If a watcher is cancelled while the hub is unlocked, eachLocked may visit another one twice.
+func TestStep_SendsOneEventToAWatcherThatIsVisitedTwice(t *testing.T) {
+	r := newRig(t)
+	s, stream := r.client(1000)
+	stream.Create(key("a"))
+	w := stream.watchers[0]
+	w.group.watchers = append(w.group.watchers, w)
+	r.put("a", "1")
+	r.commit()
+	r.hub.Step()
+	require.Equal(t, []string{"0@1 created", "0@2 a=1@2"}, hear(s))
 }
