@@ -510,3 +510,17 @@ func TestRenewal_NeedsItsOwnCheckpointAfterALowerOne(t *testing.T) {
 		require.Equal(t, NeedsCheckpoint, came)
 	}
 }
+
+// A renewal keeps the extension that a lease has got from a new leader.
+func TestRenewal_NeverShortensALease(t *testing.T) {
+	k := promoted(Pace{Extension: time.Second}, Lease{1, 10, 0})
+	k.Renew(1, 0)
+	left, _ := k.Left(1, 0)
+	require.Equal(t, 11*time.Second, left)
+}
+
+func TestReset_RevivesNoEndedLease(t *testing.T) {
+	k := promoted(Pace{}, Lease{1, 10, 2}, Lease{2, 10, 3}, Lease{3, 10, 0})
+	require.Equal(t, []Lease{{2, 10, 0}}, k.Reset(2*time.Second))
+	require.Equal(t, []int64{1}, k.Look(2*time.Second, noKeys).Revoke)
+}
