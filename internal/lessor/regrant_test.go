@@ -10,6 +10,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/lease"
 	"etcd.alt/internal/machine"
 )
 
@@ -115,4 +116,14 @@ func TestRegrant_RenewalDoesNotWaitForTheEndOfTheNewLease(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 3600, ttl)
 	})
+}
+
+// An entry may be committed after its proposal has timed out.
+func TestDecision_StaysPendingAfterATimeout(t *testing.T) {
+	d := decisions{last: map[int64]uint64{}}
+	d.add(lease.Lease{ID: 1}).Done(nil, errs.Timeout)
+	d.prune()
+	require.True(t, d.pending(1))
+	d.add(lease.Lease{ID: 2}).Done(nil, nil)
+	require.False(t, d.pending(1), "a later entry is applied")
 }

@@ -40,6 +40,8 @@ type leader struct {
 	cut   atomic.Bool // the followers answer nothing
 	// onAppend, if set, receives each MsgApp, and the followers do not acknowledge it.
 	onAppend atomic.Pointer[func(*raftpb.Message)]
+	// onReply, if set, is called before the next reply of a follower is delivered.
+	onReply atomic.Pointer[func()]
 }
 
 // lead starts a leader. The test plays its followers, which agree to everything.
@@ -106,6 +108,9 @@ func (m *leader) answer(messages []*raftpb.Message) {
 			raftpb.MsgPreVote: raftpb.MsgPreVoteResp, raftpb.MsgVote: raftpb.MsgVoteResp, raftpb.MsgApp: raftpb.MsgAppResp, raftpb.MsgHeartbeat: raftpb.MsgHeartbeatResp,
 		}[one.GetType()]
 		if ok && !m.cut.Load() {
+			if f := m.onReply.Swap(nil); f != nil {
+				(*f)()
+			}
 			_ = m.c.Replica.Deliver(&raftpb.Message{ // it fails only after Close
 				Type: &reply, From: one.To, To: one.From, Term: one.Term, Index: new(one.GetIndex() + uint64(len(one.Entries))), Context: one.Context,
 			})
@@ -301,6 +306,40 @@ func TestRenew_ConfirmsTheLeadershipWithoutTheApplyStage(t *testing.T) {
 	m.pass(2 * time.Second)
 	_, err = m.RenewHere(t.Context(), 1)
 	require.ErrorIs(t, err, errs.NotPrimaryLessor)
+}
+
+// In each case another member may lead by now. This member is cut off, so it must not answer from its own state.
+func TestRenew_NeedsAMajorityIfAnotherMemberMayLead(t *testing.T) {
+	for name, c := range map[string]struct {
+		id      int64
+		prepare func(*leader)
+		want    error
+	}{
+		"unknown lease": {2, func(m *leader) { m.cut.Store(true) }, errs.TimeoutWaitAppliedIndex},
+		"transfer": {1, func(m *leader) {
+			m.cut.Store(true)
+			m.c.Replica.Transfer(2)
+			synctest.Wait()
+			m.tick()
+		}, errs.NotPrimaryLessor},
+		"late confirmation": {1, func(m *leader) {
+			m.pass(2 * time.Second)
+			m.onReply.Store(new(func() {
+				m.now.Add(int64(2 * time.Second))
+				m.cut.Store(true)
+			}))
+		}, errs.NotPrimaryLessor},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := lead(t, 2)
+			m.grant(1, 3600)
+			m.tick()
+			synctest.Wait()
+			c.prepare(m)
+			_, err := m.RenewHere(t.Context(), c.id)
+			require.ErrorIs(t, err, c.want, name)
+		})
+	}
 }
 
 // renewExpired starts the renewal of a lease that has expired and is not revoked yet. It needs a bubble of synctest.
