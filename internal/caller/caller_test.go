@@ -182,7 +182,7 @@ func openOver(t *testing.T, config func() *tls.Config, addresses ...string) *Set
 // send sends a request at once.
 func send(s *Set, block, message []byte, a Answerer) bool {
 	defer s.Flush()
-	return s.Send(block, message, a)
+	return s.Send(s.NextTurn(), block, message, a)
 }
 
 func block(method string, md map[string][]string) []byte {
@@ -350,8 +350,8 @@ func TestSet_ARemovedServerAnswersItsOpenCalls(t *testing.T) {
 	address, _ := ours(t)
 	s := open(t, address)
 	echo, never := newCall(), newCall()
-	require.True(t, s.Send(block("Never", nil), nil, never))
-	require.True(t, s.Send(block("Echo", nil), []byte("x"), echo))
+	require.True(t, s.Send(s.NextTurn(), block("Never", nil), nil, never))
+	require.True(t, s.Send(s.NextTurn(), block("Echo", nil), []byte("x"), echo))
 	s.SetTargets(nil)
 	require.Equal(t, answer{message: "x"}, echo.wait(t))
 	s.Close()

@@ -92,12 +92,15 @@ func (s *Set) Close() {
 	s.tasks.Wait()
 }
 
+// NextTurn returns a number for Send. Consecutive numbers choose the servers in turn.
+func (s *Set) NextTurn() uint32 { return s.turn.Add(1) }
+
 // Send queues a request for the next Flush. If no connection can accept it now, Send returns false and never calls the
 // Answerer. block comes from HeaderBlock. Neither block nor message is retained. A server that has open calls and has
 // been silent for more than a second (see stuck) is the last choice.
-func (s *Set) Send(block, message []byte, a Answerer) bool {
+func (s *Set) Send(turn uint32, block, message []byte, a Answerer) bool {
 	conns := *s.ready.Load()
-	first := int(s.turn.Add(1))
+	first := int(turn % uint32(max(len(conns), 1)))
 	if len(conns) > 1 {
 		for i := range conns {
 			if c := conns[(first+i)%len(conns)]; !c.isStuck() && c.send(block, message, a) {

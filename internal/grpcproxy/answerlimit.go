@@ -28,6 +28,7 @@ type answerLimit struct {
 	since        time.Time     // when the wait for the next answer has begun
 	timer        *time.Timer   // of the present stream; nil before the first one
 	member       string        // the address of the present stream's member
+	heard        bool          // that member has answered
 	avoided      string        // the address of the last member that timed out or had no leader
 	held         time.Duration // the lowest timeout until heldUntil
 	heldUntil    time.Time
@@ -37,6 +38,7 @@ func newAnswerLimit(least time.Duration) answerLimit { return answerLimit{least:
 
 // open opens a stream. It tries to avoid the last member that timed out or had no leader.
 func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options ...grpc.CallOption) (up grpc.ClientStream, err error) {
+	l.heard = false
 	up, l.member, err = p.openPreferring(ctx, bidi, path, func(m string) bool { return l.avoided == "" || m != l.avoided }, options...)
 	return up, err
 }
@@ -101,6 +103,7 @@ func (l *answerLimit) hold() { l.held, l.heldUntil = l.limit, time.Now().Add(hol
 
 // answered must be called for each answer. If more is set, it restarts the timer for the next answer.
 func (l *answerLimit) answered(more bool) {
+	l.heard = true
 	l.limit = min(max(l.least, 2*time.Since(l.since)), mostPatience)
 	l.timer.Stop()
 	if more {
@@ -111,5 +114,5 @@ func (l *answerLimit) answered(more bool) {
 // exceeded must be called when a stream has ended because of the limit.
 func (l *answerLimit) exceeded() { l.limit, l.avoided = min(2*l.timeout(), mostPatience), l.member }
 
-// refused must be called when the member has ended a stream for lack of a leader.
-func (l *answerLimit) refused() { l.avoided = l.member }
+// avoid makes open prefer another member than that of the present stream.
+func (l *answerLimit) avoid() { l.avoided = l.member }

@@ -170,6 +170,7 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 		}
 		g.p.sawRevision(r.header.revision)
 		silent.Stop()
+		creation.heard = true
 		if ended, err := w.receive(&r, &t); ended || err != nil {
 			return err
 		}

@@ -186,7 +186,7 @@ func (r *renewer) routineRenew() {
 		if errors.Is(err, errSilent) {
 			r.mu.renewal.exceeded()
 		} else if isNoLeader(err) {
-			r.mu.renewal.refused()
+			r.mu.renewal.avoid()
 		}
 		for id, t := range r.mu.leases {
 			if moves {
@@ -274,7 +274,7 @@ func (r *renewer) alone(ctx context.Context, id int64) (answer raw, err error) {
 		case err != nil && timedOut:
 			l.exceeded()
 		case isNoLeader(err) && r.p.seeksLeader(refused):
-			l.refused()
+			l.avoid()
 			refused++
 		default:
 			return answer, err

@@ -3,9 +3,12 @@ package grpcproxy
 import (
 	"context"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
@@ -88,6 +91,34 @@ func TestRequireLeader_GoesOnAtAMemberThatHasOne(t *testing.T) {
 				require.NoError(t, call(r.ctx, r.conn))
 			}
 		})
+	}
+}
+
+// Other calls advance the balancer too. A repeated call must still reach the next member.
+func TestRequireLeader_ConcurrentCallsReachTheNextMember(t *testing.T) {
+	t.Parallel()
+	var refusals atomic.Int64
+	r := between(t, startMember(t), fakeMember(t, refusing(&refusals)))
+	get := ledCalls()["get"]
+	require.Eventually(t, func() bool { return get(r.ctx, r.conn) == nil && refusals.Load() > 2 }, time.Minute, time.Millisecond)
+	var callers sync.WaitGroup
+	for range 64 {
+		callers.Go(func() {
+			for range 20 {
+				assert.NoError(t, get(r.ctx, r.conn))
+			}
+		})
+	}
+	callers.Wait()
+}
+
+func TestRequireLeader_WatchesPassAMemberThatStops(t *testing.T) {
+	t.Parallel()
+	var refusals atomic.Int64
+	stopping := fakeMember(t, func(grpc.ServerStream) error { return status.Error(errs.Status(errs.Stopped)) })
+	r := between(t, startMember(t), fakeMember(t, refusing(&refusals)), stopping)
+	for refusals.Load() < 10 {
+		require.NoError(t, ledStreams()["watch from past"](r.ctx, r.conn))
 	}
 }
 

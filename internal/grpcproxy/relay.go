@@ -51,8 +51,9 @@ type passing struct {
 	held    int64
 	seen    int64 // Proxy.seen before the request was sent
 	keep    func(answer raw)
-	led     bool // the call was sent with the hasleader header, and another member gets it after a refusal
-	refused int  // number of refusals for lack of a leader
+	turn    uint32 // chooses the first member; each refusal advances to the next one
+	led     bool   // the call was sent with the hasleader header, and another member gets it after a refusal
+	refused int    // number of refusals for lack of a leader
 }
 
 // send passes a call on to a member over p.express, without a goroutine of its own. The request is sent when all
@@ -63,7 +64,7 @@ func (p *Proxy) send(c *rpc.Call, keep func(answer raw)) bool {
 	if limited || !quick[c.Path()] || p.isLeased(c.Path(), p.originOfCall(c).metadata) {
 		return false
 	}
-	one := &passing{p: p, call: c, keep: keep, held: int64(c.RetainedBytes()), seen: p.seen.Load()}
+	one := &passing{p: p, call: c, keep: keep, held: int64(c.RetainedBytes()), seen: p.seen.Load(), turn: p.express.NextTurn()}
 	request, err := p.inward(c.Path(), c.Payload())
 	if err != nil {
 		return false
@@ -88,7 +89,7 @@ func (one *passing) send(request []byte) bool {
 	if deadline, ok := one.call.Deadline(); ok && onlyReads(one.call.Path(), request) {
 		block = caller.AppendTimeout(slices.Clip(block), time.Until(deadline))
 	}
-	if p.held.Add(one.held) <= maxHeld && p.express.Send(block, request, one) {
+	if p.held.Add(one.held) <= maxHeld && p.express.Send(one.turn+uint32(one.refused), block, request, one) {
 		return true
 	}
 	p.held.Add(-one.held)

@@ -16,16 +16,13 @@ import (
 // The backoff between two attempts to open a watch stream doubles from firstPause up to lastPause.
 const firstPause, lastPause = 25 * time.Millisecond, time.Second
 
-// recovered is how long a stream must last to end a series of refusals. A stream to a silent member times out earlier.
-const recovered = mostPatience + lastPause
-
 // reopener decides whether and when the watches of a failed stream continue on a new one.
 type reopener struct {
 	g        *group
 	creation *answerLimit // chooses the member of each stream
 	opened   time.Time    // when the present stream was opened
 	pause    time.Duration
-	refused  int // number of refusals in a row; only for clients that require a leader
+	refused  int // number of failed streams since a refusal, that one included; only for clients that require a leader
 	// leaderless is set if the last stream found no leader, and the backoff has reached lastPause.
 	leaderless bool
 }
@@ -42,18 +39,18 @@ func (r *reopener) retry(ctx context.Context, err error) error {
 	}
 	lived := time.Since(r.opened)
 	defer func() { r.opened = time.Now() }()
-	if lived > recovered {
+	if r.creation.heard && lived > lastPause {
 		r.refused = 0
 	}
-	if isNoLeader(err) {
-		r.creation.refused()
+	seeks := r.g.from.identity.needsLeader && (isNoLeader(err) || r.refused > 0)
+	if seeks || isNoLeader(err) {
+		r.creation.avoid()
 	}
-	// A client that requires a leader is told of a refusal unless another member takes over.
-	if r.g.from.identity.needsLeader && (isNoLeader(err) || r.refused > 0) {
-		if r.refused++; isNoLeader(err) && r.g.p.seeksLeader(r.refused) {
-			return nil
+	if seeks { // the client is told of the refusal unless another member takes over soon
+		if r.refused++; errors.Is(err, errHangs) || !r.g.p.seeksLeader(r.refused) {
+			return status.Error(errs.Status(errs.NoLeader))
 		}
-		return status.Error(errs.Status(errs.NoLeader))
+		return nil
 	}
 	r.g.p.logger.Debug("resuming watches after an error", zap.Error(err))
 	if lived > lastPause {
