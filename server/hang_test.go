@@ -20,24 +20,54 @@ import (
 	"etcd.alt/api/lockpb"
 )
 
-// The other members elect a leader, which ends the lease in time. The client must not believe that it still has it.
-func TestLease_IsNotRenewedByALeaderThatHangs(t *testing.T) {
-	t.Parallel()
+// hangingLoops returns the environments of n members. After hang, the raft loop of one member waits for resume.
+func hangingLoops(n int) (envs []environment, hang func(member int), resume func()) {
 	var hanging atomic.Int64 // the index of a member, plus 1
-	resume := make(chan struct{})
-	envs := environments(3, defaultEnvironment())
+	resumed := make(chan struct{})
+	envs = environments(n, defaultEnvironment())
 	for i := range envs {
 		envs[i].sending = func(send func([]*raftpb.Message)) func([]*raftpb.Message) {
 			return func(messages []*raftpb.Message) { // runs on the raft loop
 				if hanging.Load() == int64(i+1) {
-					<-resume
+					<-resumed
 				}
 				send(messages)
 			}
 		}
 	}
+	return envs, func(member int) { hanging.Store(int64(member + 1)) }, func() { close(resumed) }
+}
+
+// The follower would miss a change of the leader. Each renewal would then wait for its timeout, and leases would expire.
+func TestRequireLeader_EndsRenewalsWhileTheLoopHangs(t *testing.T) {
+	t.Parallel()
+	envs, hang, resume := hangingLoops(3)
 	members := startAllWith(t, steadyClusterOf(t, 3), envs)
-	defer close(resume)
+	defer resume()
+	i := (leaderOf(t, members) + 1) % 3
+	conn := dial(t, members[i])
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true"), 2*time.Minute)
+	defer cancel()
+	keepAlive := func() grpc.ClientStream {
+		s, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/etcdserverpb.Lease/LeaseKeepAlive")
+		require.NoError(t, err)
+		_ = s.SendMsg(&etcdserverpb.LeaseKeepAliveRequest{ID: 1}) // RecvMsg returns the stream's error
+		return s
+	}
+	earlier := keepAlive()
+	require.NoError(t, earlier.RecvMsg(&etcdserverpb.LeaseKeepAliveResponse{}))
+
+	hang(i)
+	require.ErrorContains(t, earlier.RecvMsg(&etcdserverpb.LeaseKeepAliveResponse{}), errs.NoLeader.Error())
+	require.ErrorContains(t, keepAlive().RecvMsg(&etcdserverpb.LeaseKeepAliveResponse{}), errs.NoLeader.Error())
+}
+
+// The other members elect a leader, which ends the lease in time. The client must not believe that it still has it.
+func TestLease_IsNotRenewedByALeaderThatHangs(t *testing.T) {
+	t.Parallel()
+	envs, hang, resume := hangingLoops(3)
+	members := startAllWith(t, steadyClusterOf(t, 3), envs)
+	defer resume()
 	i := leaderOf(t, members)
 	lease, err := call[etcdserverpb.LeaseGrantResponse](t, dial(t, members[i]), "Lease/LeaseGrant", &etcdserverpb.LeaseGrantRequest{TTL: 3600})
 	require.NoError(t, err)
@@ -47,7 +77,7 @@ func TestLease_IsNotRenewedByALeaderThatHangs(t *testing.T) {
 	}
 	require.NoError(t, renew())
 
-	hanging.Store(int64(i + 1))
+	hang(i)
 	require.Eventually(t, func() bool { return renew() != nil }, time.Minute, 50*time.Millisecond)
 	require.True(t, members[i].leads(), "the status of the member is outdated")
 }
@@ -148,7 +178,7 @@ func TestCalls_TimeOutWhileTheDiskHangs(t *testing.T) {
 	require.NoError(t, put(t, conn, "after", 1))
 }
 
-// The follower still knows its leader, but its watchers would get no event for as long as the disk hangs.
+// The member transfers its leadership, and knows the next leader. But its watchers would get no event for as long as the disk hangs.
 func TestRequireLeader_FailsWhileTheDiskHangs(t *testing.T) {
 	t.Parallel()
 	envs := environments(3, defaultEnvironment())
@@ -158,8 +188,7 @@ func TestRequireLeader_FailsWhileTheDiskHangs(t *testing.T) {
 		defer disk.resume()
 	}
 	members := startAllWith(t, steadyClusterOf(t, 3), envs)
-	leader := leaderOf(t, members)
-	i := (leader + 1) % 3
+	i := leaderOf(t, members)
 	conn := dial(t, members[i])
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true"), 2*time.Minute)
 	defer cancel()
@@ -187,7 +216,7 @@ func TestRequireLeader_FailsWhileTheDiskHangs(t *testing.T) {
 	require.Eventually(t, func() bool { return members[i].state.Watch.Stats().Streams == 2 }, time.Minute, time.Millisecond, "Lock waits for the holder")
 
 	disks[i].hang()
-	require.NoError(t, put(t, dial(t, members[leader]), "k", 1))
+	require.NoError(t, put(t, dial(t, members[(i+1)%3]), "k", 1))
 	require.ErrorContains(t, watch.RecvMsg(&etcdserverpb.WatchResponse{}), errs.NoLeader.Error())
 	require.ErrorContains(t, <-locked, errs.NoLeader.Error()) // the streams of renewals are checked at the same moment
 	require.ErrorContains(t, get(), errs.NoLeader.Error())

@@ -21,7 +21,7 @@ func (g *Guard) precheck(row *methods.Method, c CallInfo) error {
 	if raft.Learner && !row.Learner {
 		return errs.NotSupportedForLearner
 	}
-	if (raft.Leader == 0 || !row.Stalled && g.c.Replica.Stalled()) && NeedsLeader(c) {
+	if (raft.Leader == 0 || g.c.Replica.Blocked() || !row.Stalled && g.c.Replica.Stalled()) && NeedsLeader(c) {
 		return errs.NoLeader
 	}
 	return nil

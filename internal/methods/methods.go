@@ -7,7 +7,7 @@ type Method struct {
 	Access Access
 	// Learner means that a learner answers the RPC. On a learner, Range still refuses linearizable reads.
 	Learner bool
-	// Stalled means that the RPC still works on a member that is stalled by its disk.
+	// Stalled means that the RPC still works on a member that is stalled by its disk, as long as the member follows changes of the leader.
 	Stalled bool
 	// HTTP has the paths of the JSON gateway. Each is a POST with the whole request as its
 	// body. Without a path the RPC is available over gRPC only.

@@ -27,7 +27,7 @@ type Core struct {
 	gap    atomic.Int64 // entries committed and not yet applied
 	ticks  atomic.Int64 // a copy of now
 
-	stalled, soleVoter atomic.Bool // see Stalled
+	stalled, blocked, soleVoter atomic.Bool // see Stalled and Blocked
 
 	// The owner uses the fields from here on.
 	in      batch

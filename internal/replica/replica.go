@@ -151,6 +151,9 @@ func (r *Replica) Ticks() int64 { return r.core.Ticks() }
 // Stalled calls Core.Stalled.
 func (r *Replica) Stalled() bool { return r.core.Stalled() }
 
+// Blocked calls Core.Blocked.
+func (r *Replica) Blocked() bool { return r.core.Blocked() }
+
 // LongPause returns Config.LongPause.
 func (r *Replica) LongPause() time.Duration { return r.core.c.LongPause }
 

@@ -17,7 +17,10 @@ const longApply = 10
 
 // Stalled reports whether the loop or one of its stages has waited for the disk for RequestTicks. The member may know its leader,
 // but its state falls behind as if it had none. The only voter of a cluster is never stalled, because no other member can go on.
-func (r *Core) Stalled() bool { return r.stalled.Load() && !r.soleVoter.Load() }
+func (r *Core) Stalled() bool { return r.Blocked() || r.stalled.Load() && !r.soleVoter.Load() }
+
+// Blocked reports whether the member is stalled because the loop itself waits. The leader in its status may then be outdated.
+func (r *Core) Blocked() bool { return r.blocked.Load() && !r.soleVoter.Load() }
 
 // checkStages is called at each tick. leads means that this member is the leader.
 func (r *Core) checkStages(leads bool) {
@@ -32,6 +35,7 @@ func (r *Core) checkStages(leads bool) {
 	}
 	applyStalled := r.now-max(d.applyMoved, d.applyFree) > limit || r.now-d.applyMoved > longApply*limit
 	r.stalled.Store(applyStalled || r.now-d.appendMoved > limit)
+	r.blocked.Store(false)
 	if !leads {
 		d.leftForApply = r.now
 	} else if r.c.SlowAppend > 0 {

@@ -57,7 +57,7 @@ func (r *Core) expireIfStalled(elapsed, missed int64) {
 		return
 	}
 	if missed > r.c.RequestTicks {
-		r.stalled.Store(true) // until the loop's next tick
+		r.blocked.Store(true) // until the loop's next tick
 	}
 	r.expire(elapsed, func(int64) error { return errs.Timeout })
 	r.c.OnAnswered()

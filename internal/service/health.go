@@ -13,6 +13,9 @@ var healthKey = &etcdserverpb.RangeRequest{Key: []byte("health"), Limit: 1}
 // HasLeader reports whether a leader is known.
 func (s *Service) HasLeader() bool { return s.c.Replica.Status().Leader != 0 }
 
+// knowsLeader reports whether a leader is known, and this member would learn of another one.
+func (s *Service) knowsLeader() bool { return s.HasLeader() && !s.c.Replica.Blocked() }
+
 // followsLeader reports whether a leader is known, and this member is not stalled. Otherwise streams that require a leader
 // are ended after some time.
 func (s *Service) followsLeader() bool { return s.HasLeader() && !s.c.Replica.Stalled() }

@@ -110,7 +110,7 @@ func (s *Service) routineKeepAlives() {
 	for {
 		select {
 		case <-tick.C:
-			s.keepAlives.look(s.HasLeader(), s.followsLeader(), time.Since(began), patience)
+			s.keepAlives.look(s.knowsLeader(), s.followsLeader(), time.Since(began), patience)
 		case <-drain:
 			drain = nil
 			s.keepAlives.stop()
