@@ -55,6 +55,7 @@ type host struct {
 	life   atomic.Int64 // changes whenever the member is started or killed
 	up     bool
 	paused bool
+	logged int // the length of the log before the last start
 	disk   disk.Disk
 	hung   bool // syncs hang, so the member cannot stop in order
 }
@@ -194,6 +195,7 @@ func (c *cluster) launch(i int) {
 		return
 	}
 	c.say("%s starts", name(i))
+	h.logged = len(h.Log())
 	h.Launch()
 	h.up = true
 	h.life.Add(1)
@@ -217,6 +219,8 @@ func (c *cluster) stop(i int) {
 	if !h.up || h.paused || h.hung {
 		return
 	}
+	require.Eventually(c.t, func() bool { return strings.Contains(h.Log()[h.logged:], "starting an etcd server") },
+		patience, 10*time.Millisecond, "the process handles signals")
 	c.say("%s is to stop", name(i))
 	h.life.Add(1)
 	h.Stop()

@@ -120,10 +120,11 @@ func (c *cluster) startProxy() string {
 	}
 	cmd := exec.Command(binary, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	require.NoError(c.t, cmd.Start())
+	wait, err := member.StartPlain(cmd)
+	require.NoError(c.t, err)
 	c.t.Cleanup(func() {
 		require.NoError(c.t, cmd.Process.Kill())
-		_ = cmd.Wait() // it reports the signal
+		_ = wait() // it reports the signal
 	})
 	return address
 }

@@ -22,11 +22,13 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/test/fault/history"
 	"etcd.alt/test/fault/outside"
+	"etcd.alt/test/member"
 )
 
 // program is a client in a process of its own.
 type program struct {
 	cmd   *exec.Cmd
+	wait  func() error // instead of cmd.Wait
 	grace time.Duration
 	ended sync.WaitGroup
 	// in is held while a request is written. The reading goroutine never waits for it.
@@ -70,7 +72,7 @@ func newProgram(path string, endpoints [][]string, grace time.Duration) (*progra
 	}
 	defer requests.Close() // the program has a copy
 	p.cmd.Stdin, p.out = requests, out
-	if err := p.cmd.Start(); err != nil {
+	if p.wait, err = member.StartPlain(p.cmd); err != nil {
 		return nil, errors.Join(err, out.Close())
 	}
 	p.ended.Go(func() { p.routineRead(in) })
@@ -82,7 +84,7 @@ func (p *program) end() error {
 	err := p.out.Close()
 	kill := time.AfterFunc(p.grace, func() { _ = p.cmd.Process.Kill() })
 	p.ended.Wait()
-	ended := p.cmd.Wait()
+	ended := p.wait()
 	if !kill.Stop() {
 		ended = fmt.Errorf("the client's program does not end within %v", p.grace)
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -89,8 +90,23 @@ func (m *Member) Use(binary string) { m.binary = binary }
 // Starter starts a process, and returns the function that waits for its end.
 type Starter func(cmd *exec.Cmd) (wait func() error, err error)
 
-// StartPlain is the default Starter.
-func StartPlain(cmd *exec.Cmd) (wait func() error, err error) { return cmd.Wait, cmd.Start() }
+// StartPlain is the default Starter. It reserves the parent thread until wait returns. Otherwise another goroutine could
+// lock and end that thread, and the process would get the signal of SysProcAttr.Pdeathsig.
+func StartPlain(cmd *exec.Cmd) (wait func() error, err error) {
+	started, ended := make(chan error), make(chan struct{})
+	go func() {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		err := cmd.Start()
+		if started <- err; err == nil {
+			<-ended
+		}
+	}()
+	return func() error {
+		defer close(ended)
+		return cmd.Wait()
+	}, <-started
+}
 
 // UseStarter sets the Starter for every later Start or Launch.
 func (m *Member) UseStarter(s Starter) { m.starter = s }

@@ -64,6 +64,9 @@ func Check() error {
 }
 
 // Start starts cmd. The caller must call wait instead of cmd.Wait.
+//
+// Start and Check end a thread of this process. So other children with SysProcAttr.Pdeathsig must be started by a goroutine
+// that keeps its thread locked.
 func (d *Disk) Start(cmd *exec.Cmd) (wait func() error, err error) {
 	started, ended := make(chan error, 1), make(chan error, 1)
 	go func() {
