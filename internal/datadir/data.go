@@ -210,7 +210,25 @@ func (d *Data) openLog(o *Options) error {
 		err = d.blameManifest(fmt.Errorf("%s and %s do not belong together: %w", o.Store.Dir, o.Log, err))
 		return store.Join(err, d.Log.Close())
 	}
+	if err := d.raiseTerm(); err != nil {
+		return store.Join(err, d.Log.Close())
+	}
 	return nil
+}
+
+// raiseTerm durably raises the term of the member to that of the entry before its log. The term is lower after Replace, or
+// after a crash at the end of an install. Raft and ForceNewCluster assume that no entry has a later term than the member.
+// The member has not voted in the new term, because a vote is sent only after it is on disk.
+func (d *Data) raiseTerm() error {
+	r := d.Recovered
+	if r.HardState.GetTerm() >= r.Prev.Term {
+		return nil
+	}
+	r.HardState = &raftpb.HardState{Term: proto.Uint64(r.Prev.Term), Commit: proto.Uint64(r.HardState.GetCommit())}
+	if err := d.Log.Append(wal.Batch{HardState: r.HardState}); err != nil {
+		return err
+	}
+	return d.Log.Sync()
 }
 
 // blameManifest adds the store's manifest to an error if its damaged end may be the cause.

@@ -5,7 +5,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
+	"etcd.alt/internal/member"
 	"etcd.alt/internal/wal"
 	"etcd.alt/test/sim/disk"
 )
@@ -15,7 +17,6 @@ func TestForceNewCluster_SurvivesAPowerCut(t *testing.T) {
 	joined := installed(t)
 	a, _, err := joined.Data.Store().Applied()
 	require.NoError(t, err)
-	require.NoError(t, joined.Data.Log.Append(wal.Batch{HardState: &raftpb.HardState{Term: &a.Term}}))
 	require.NoError(t, joined.Data.Log.Reset(wal.Position{Index: a.Index, Term: a.Term}))
 	fs := joined.options.Data.FS.(*disk.FS).KillImage()
 	s, err := start(fs, "")
@@ -23,6 +24,7 @@ func TestForceNewCluster_SurvivesAPowerCut(t *testing.T) {
 	gone, err := s.ForceNewCluster()
 	require.NoError(t, err)
 	require.Len(t, gone, 3)
+	require.Equal(t, a.Term, s.Data.Log.Last().Term, "the member has crashed before it wrote the term of its snapshot")
 	image := fs.CrashImage(disk.LoseAll{})
 	require.NoError(t, stop(s))
 
@@ -30,5 +32,17 @@ func TestForceNewCluster_SurvivesAPowerCut(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, s.View().Members.Members, 1)
 	require.Equal(t, s.View().Applied, s.Data.Recovered.HardState.GetCommit())
+
+	// The member is alone now, but its last change of the configuration lacks the commit.
+	change, err := proto.Marshal(member.Remove(gone[0].ID))
+	require.NoError(t, err)
+	last := &raftpb.Entry{Type: raftpb.EntryConfChange.Enum(), Index: new(s.View().Applied + 1), Term: &a.Term, Data: change}
+	require.NoError(t, s.Data.Log.Append(wal.Batch{Entries: []*raftpb.Entry{last}}))
+	require.NoError(t, stop(s))
+	s, err = start(image, "")
+	require.NoError(t, err)
+	_, err = s.ForceNewCluster()
+	require.NoError(t, err)
+	require.Equal(t, last.GetIndex(), s.Data.Recovered.HardState.GetCommit())
 	require.NoError(t, stop(s))
 }
