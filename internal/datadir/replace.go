@@ -55,7 +55,7 @@ func (d *Data) Replace(index, term uint64) error {
 		has = r.Entries[at-1].GetTerm()
 	}
 	if has != term {
-		if index <= r.HardState.GetCommit() {
+		if index <= max(r.HardState.GetCommit(), d.Applied.Index) { // the commit index on disk may lag
 			return errors.Join(fmt.Errorf("entry %d has term %d in the state and term %d in the log of this member, where it is committed", index, term, has), d.drop(in.in))
 		}
 		a, _, err := in.Store.Applied()

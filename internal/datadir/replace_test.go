@@ -76,3 +76,27 @@ func TestReplace_CanBeRepeatedAtTheSameEntry(t *testing.T) {
 	}
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }
+
+// The log has the entries up to 12, of term 2. The commit index on disk is 2.
+func TestReplace_RefusesAStateThatContradictsAppliedEntries(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 2)
+	archive := archiveOf(t, d)
+	fillLog(t, d, 2, 12)
+	setApplied(t, d, 9, 2)
+	d = openMember(t, cutPower(t, d, fs), 2)
+	require.NoError(t, d.ReceiveReplacement(9, 3, bytes.NewReader(archive)))
+	require.ErrorContains(t, d.Replace(9, 3), "where it is committed")
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}
+
+// The state ends at entry 9, after the end of the log.
+func TestReplace_SurvivesAPowerCut(t *testing.T) {
+	from, fs := openMember(t, disk.New(), 1), disk.New()
+	d := openMember(t, fs, 2)
+	require.NoError(t, d.ReceiveReplacement(9, 3, bytes.NewReader(archiveOf(t, from))))
+	require.NoError(t, d.Replace(9, 3))
+	d = openMember(t, cutPower(t, d, fs), 2)
+	require.Equal(t, wal.Position{Index: 9, Term: 3}, d.Recovered.Prev)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close(), from.Log.Close(), from.Close()))
+}
