@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -394,13 +395,36 @@ func TestRemove_MemberLearnsOfItsRemoval(t *testing.T) {
 
 func TestPipeline_ForbiddenMeansRemoved(t *testing.T) {
 	ln := listen(t)
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) })}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(headerCluster, formatID(testCluster))
+		w.WriteHeader(http.StatusForbidden)
+	})}
 	go func() { _ = server.Serve(ln) }()
 	defer server.Close()
 	a := start(t, 1, listen(t))
 	require.NoError(t, a.AddRemote(2, []string{"http://" + ln.Addr().String()}))
 	a.Send([]*raftpb.Message{beat(1, 2, 0)})
 	soon(t, func() bool { return a.gone.Load() == 1 && a.lostTo[2].Load() == 1 })
+}
+
+// A proxy or another cluster at the URL of a member cannot know of a removal.
+func TestRemoval_IsReportedOnlyByTheOwnCluster(t *testing.T) {
+	for _, cluster := range []string{"", "c2", formatID(testCluster)} {
+		server := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if cluster != "" {
+				w.Header().Set(headerCluster, cluster)
+			}
+			w.WriteHeader(map[string]int{http.MethodPost: http.StatusForbidden, http.MethodGet: http.StatusGone}[r.Method])
+		}))
+		defer server.Close()
+		a := start(t, 1, listen(t))
+		require.NoError(t, a.AddRemote(2, []string{server.URL}))
+		_, streamErr := a.link(2).dial(server.URL, streamMessage)
+		for _, err := range []error{streamErr, a.link(2).pipeline.post(beat(1, 2, 0))} {
+			require.Error(t, err)
+			assert.Equal(t, cluster == formatID(testCluster), errors.Is(err, errRemoved), "cluster %q: %v", cluster, err)
+		}
+	}
 }
 
 // The pipeline accepts a message of the largest size, and does not read a larger one.

@@ -80,7 +80,7 @@ func (l *link) answered(resp *http.Response) error {
 		}
 		return errClusterMismatch
 	}
-	if resp.StatusCode == http.StatusGone {
+	if resp.StatusCode == http.StatusGone && cluster != "" { // without the header, the answer is from a proxy or another server
 		return errRemoved
 	}
 	if resp.StatusCode != http.StatusOK {

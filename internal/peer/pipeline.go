@@ -130,7 +130,9 @@ func (p *pipeline) post(m *raftpb.Message) error {
 		l.counts.sentBytes.Add(uint64(len(body)))
 		return nil
 	case http.StatusForbidden:
-		return errRemoved
+		if resp.Header.Get(headerCluster) == l.t.cluster { // otherwise the answer is from a proxy or another server
+			return errRemoved
+		}
 	}
 	l.urls.failed(url)
 	return fmt.Errorf("answered %s", resp.Status)
