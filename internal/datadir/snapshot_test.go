@@ -3,9 +3,11 @@ package datadir
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"path"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -209,4 +211,32 @@ func TestCopy_EndsWithItsContext(t *testing.T) {
 	require.False(t, d.shared(), "the copy is deleted")
 	require.NoError(t, d.Log.Close())
 	require.NoError(t, d.Close())
+}
+
+func TestReceive_RefusesAWrongOrDamagedArchive(t *testing.T) {
+	d := openMember(t, disk.New(), 1)
+	archive := archiveOf(t, d)
+	const total, name = len(archiveMagic) + 4, len(archiveMagic) + 14 // offsets
+	with := func(at int, b ...byte) []byte { return slices.Concat(archive[:at], b, archive[at+len(b):]) }
+	lastSum := len(archive) - len(archiveMagic) - 1
+	for _, c := range []struct {
+		index, term uint64
+		archive     []byte
+		want        string
+	}{
+		{8, 3, archive, "announced as entry 8 of term 3"},
+		{9, 2, archive, "announced as entry 9 of term 2"},
+		{9, 3, with(lastSum, ^archive[lastSum]), "the sum of"},
+		{9, 3, with(name, '.', '.', '/'), `a file "../`},
+		{9, 3, with(total, binary.BigEndian.AppendUint64(nil, 1)...), "a file"},
+		{9, 3, with(total, 1), "missing files"},
+	} {
+		require.ErrorContains(t, d.Receive(c.index, c.term, bytes.NewReader(c.archive)), c.want)
+	}
+	require.NoError(t, d.Receive(9, 3, bytes.NewReader(archive)))
+	require.ErrorContains(t, d.Receive(9, 3, bytes.NewReader(archive)), "wait to be installed")
+	d.Drop(9, 3, func(err error) { t.Error(err) })
+	d.Identity.ClusterID++
+	require.ErrorContains(t, d.Receive(9, 3, bytes.NewReader(archive)), "the snapshot is of cluster")
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/test/member"
 )
 
@@ -30,4 +31,17 @@ func TestState_FailsIfTheMemberStalls(t *testing.T) {
 	defer body.Close()
 	_, err = io.Copy(io.Discard, body)
 	require.ErrorIs(t, err, errStalled)
+}
+
+func TestState_IsNotSentToAnotherCluster(t *testing.T) {
+	donor := Management{ClusterID: 7, State: func(context.Context, uint64) (*raftpb.SnapshotMetadata, io.ReadCloser, error) {
+		t.Error("the state is copied")
+		return nil, nil, ErrNotCorrupt
+	}}
+	server := member.StartHTTPServer(t, http.HandlerFunc(donor.serveState))
+	defer server.Close()
+	c := NewClient(ClientConfig{ClusterID: 8})
+	defer c.Close()
+	_, _, err := c.State(t.Context(), server.URL, 1)
+	require.ErrorIs(t, err, errs.ClusterIDMismatch)
 }

@@ -235,6 +235,14 @@ func TestReceiveDatabase_KeepsAllRecords(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
+func TestReceiveDatabase_RefusesAnotherIndexThanAnnounced(t *testing.T) {
+	m, database := recorded(t)
+	at := m.GetSnapshot().GetMetadata()
+	*at.Index++
+	s := joining(t, 0x3724874163cc48c8, m.GetTo())
+	require.ErrorContains(t, s.ReceiveDatabase(at, bytes.NewReader(database)), "the database ends at entry")
+}
+
 func TestInstall_KeepsTheStateIfTheSnapshotHasAnotherHistory(t *testing.T) {
 	sender, receiver := installed(t, putRequest("k", "other"), putRequest("k", "later")), installed(t, putRequest("k", "own"))
 	at, err := sender.Checkpoint()
