@@ -393,8 +393,20 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 		return nil, err
 	}
 	h := log.HardState
+	// A torn write may have entries of a new term without its HardState. A vote in that term was not sent yet.
+	if last := lastTerm(log); last > h.GetTerm() {
+		h = &raftpb.HardState{Term: &last, Commit: h.Commit}
+	}
 	log.HardState = &raftpb.HardState{Term: proto.Uint64(h.GetTerm()), Vote: proto.Uint64(h.GetVote()), Commit: proto.Uint64(max(h.GetCommit(), index))}
 	return log, nil
+}
+
+// lastTerm returns the term of the last entry of a log, or 0 if the log ends before the last entry of the database.
+func lastTerm(log *upstream.Log) uint64 {
+	if n := len(log.Entries); n > 0 {
+		return log.Entries[n-1].GetTerm()
+	}
+	return log.Term
 }
 
 // openReceived replaces *file, which ends at the entry index, by the database that was received for a snapshot. It returns

@@ -562,3 +562,42 @@ func TestFromUpstream_UsesAReceivedDatabase(t *testing.T) {
 		require.Len(t, s.Data.Recovered.Entries, later)
 	}
 }
+
+// withLog returns upstream's data for a version, and the last entry of its database, which has the term 2. The log has
+// entries with the given terms from that entry on, and has not committed them. The member has voted in hardTerm.
+func withLog(t *testing.T, version string, hardTerm uint64, terms ...uint64) (*disk.FS, uint64) {
+	fs := left(t, "stopped")
+	require.NoError(t, convert(fs))
+	require.NoError(t, ToUpstream(Options{FS: fs, Path: "data", Logger: zap.NewNop()}, version))
+	log, err := upstream.ReadLog(fs, "data/member/wal", math.MaxUint64)
+	require.NoError(t, err)
+	index := log.Snapshot
+	for i, term := range terms {
+		log.Entries = append(log.Entries, &raftpb.Entry{Index: new(index + uint64(i)), Term: &term})
+	}
+	log.HardState = &raftpb.HardState{Term: &hardTerm, Vote: &log.MemberID, Commit: new(index - 1)}
+	require.NoError(t, upstream.WriteLog(fs, "data/member/wal", log, &raftpb.SnapshotMetadata{Index: new(index - 1), Term: proto.Uint64(1)}))
+	return fs, index
+}
+
+// A power cut has kept the entries of a new term, but not the HardState at the end of the same write.
+func TestFromUpstream_RaisesTheTermToThatOfTheLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		hardTerm uint64
+		terms    []uint64
+		voted    bool
+	}{
+		"a later entry":             {2, []uint64{2, 3}, false},
+		"the entry of the database": {1, []uint64{2}, false},
+		"the same term":             {3, []uint64{2, 3}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fs, _ := withLog(t, "3.7.0", c.hardTerm, c.terms...)
+			require.NoError(t, convert(fs))
+			r := open(t, fs).Data.Recovered
+			require.Len(t, r.Entries, len(c.terms)-1)
+			require.Equal(t, c.terms[len(c.terms)-1], r.HardState.GetTerm())
+			require.Equal(t, c.voted, r.HardState.GetVote() != 0)
+		})
+	}
+}
