@@ -105,6 +105,20 @@ func (f *File) metaNumber(name string) (n uint64, err error) {
 	return n, nil
 }
 
+// ClusterVersion returns the version of the cluster in the database, or "" if it has none.
+func (f *File) ClusterVersion() (version string, err error) {
+	_, err = f.db.ForEach(clusterBucket, func(key, value []byte) error {
+		if string(key) == clusterVersionKey {
+			version = string(value)
+		}
+		return nil
+	})
+	if err != nil {
+		return "", f.wrap(err)
+	}
+	return version, nil
+}
+
 // AuthEnabled reports whether authentication is enabled in the database.
 func (f *File) AuthEnabled() (enabled bool, err error) {
 	_, err = f.db.ForEach(authBucket, func(key, value []byte) error {

@@ -398,7 +398,24 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 		h = &raftpb.HardState{Term: &last, Commit: h.Commit}
 	}
 	log.HardState = &raftpb.HardState{Term: proto.Uint64(h.GetTerm()), Vote: proto.Uint64(h.GetVote()), Commit: proto.Uint64(max(h.GetCommit(), index))}
-	return log, nil
+	if log.Committed < index {
+		err = discardReplaced(*file, log)
+	}
+	return log, err
+}
+
+// discardReplaced empties a log that ends in an earlier term than the database. A later leader has replaced its last
+// entries, and a power cut has lost that write. The term in a database of 3.4 proves nothing; see appliedTerm.
+func discardReplaced(file *backup.File, log *upstream.Log) error {
+	term, err := file.Term()
+	if err != nil {
+		return err
+	}
+	version, err := file.ClusterVersion()
+	if err == nil && version >= "3.5" && lastTerm(log) < term {
+		log.Entries, log.Term = nil, 0
+	}
+	return err
 }
 
 // lastTerm returns the term of the last entry of a log, or 0 if the log ends before the last entry of the database.

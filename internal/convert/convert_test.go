@@ -601,3 +601,21 @@ func TestFromUpstream_RaisesTheTermToThatOfTheLog(t *testing.T) {
 		})
 	}
 }
+
+// A leader of term 2 has replaced entries of term 1. A power cut has kept the new entry in the database, but not in the log.
+func TestFromUpstream_DiscardsReplacedEntries(t *testing.T) {
+	t.Run("the log has the new term", func(t *testing.T) {
+		fs, index := withLog(t, "3.5.0", 2, 1, 1)
+		require.NoError(t, convert(fs))
+		require.Equal(t, wal.Position{Index: index, Term: 2}, open(t, fs).Data.Log.Last())
+	})
+	t.Run("the log lacks the new term", func(t *testing.T) {
+		fs, _ := withLog(t, "3.5.0", 1, 1, 1)
+		require.ErrorContains(t, convert(fs), advice)
+	})
+	t.Run("the term of 3.4 may be of another cluster", func(t *testing.T) {
+		fs, index := withLog(t, "3.4.0", 1, 1, 1)
+		require.NoError(t, convert(fs))
+		require.Equal(t, wal.Position{Index: index + 1, Term: 1}, open(t, fs).Data.Log.Last())
+	})
+}
