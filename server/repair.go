@@ -34,11 +34,11 @@ const (
 // datadir.Data.Replace describes which data stays.
 func (m *Member) repair(ctx context.Context, o state.Options) error {
 	id := hex(m.state.Data.Identity.MemberID)
-	raised, err := alarmedSelf(m.state)
+	raised, err := alarmedAt(m.state, m.state.Data.Identity.MemberID)
 	switch {
 	case err != nil:
 		return errors.Join(err, m.state.Data.Log.Close())
-	case !raised:
+	case raised == 0:
 		return nil
 	case m.config.ForceNewCluster:
 		m.logger.Warn("--force-new-cluster keeps the state of this member, although it has the alarm CORRUPT: if that state is right, run `etcdctl alarm disarm`", zap.String("member-id", id))
@@ -60,25 +60,28 @@ func (m *Member) repair(ctx context.Context, o state.Options) error {
 	return err
 }
 
-// alarmedSelf reports whether the alarm CORRUPT is raised for this member, taking into account the log entries that are
-// not applied yet.
-func alarmedSelf(s *state.State) (bool, error) {
+// alarmedAt returns an index from which a member has the alarm CORRUPT up to the end of the log, or 0 if it has none at the end.
+// It takes into account the log entries that are not applied yet.
+func alarmedAt(s *state.State, id uint64) (index uint64, err error) {
 	d := s.Data
-	alarm := member.Alarm{MemberID: d.Identity.MemberID, Type: etcdserverpb.AlarmType_CORRUPT}
-	raised := slices.Contains(s.View().Members.Alarms, alarm)
+	if accused(s.View().Members, id) {
+		index = d.Applied.Index
+	}
 	for _, e := range d.Recovered.Entries[d.Applied.Index-d.Recovered.Prev.Index:] {
 		if e.GetType() != raftpb.EntryNormal || machine.IsOfEtcd2(e.GetData()) {
 			continue
 		}
 		var r etcdserverpb.InternalRaftRequest
 		if err := r.UnmarshalVT(e.GetData()); err != nil {
-			return false, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+			return 0, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
 		}
-		if a := r.Alarm; a != nil && a.MemberID == alarm.MemberID && a.Alarm == alarm.Type && a.Action != etcdserverpb.AlarmRequest_GET {
-			raised = a.Action == etcdserverpb.AlarmRequest_ACTIVATE
+		if a := r.Alarm; a != nil && a.MemberID == id && a.Alarm == etcdserverpb.AlarmType_CORRUPT && a.Action != etcdserverpb.AlarmRequest_GET {
+			if index = 0; a.Action == etcdserverpb.AlarmRequest_ACTIVATE {
+				index = e.GetIndex()
+			}
 		}
 	}
-	return raised, nil
+	return index, nil
 }
 
 // fetchState replaces the store by that of another member.
@@ -101,7 +104,7 @@ func (m *Member) fetchState(ctx context.Context) error {
 				continue
 			}
 			for _, url := range one.PeerURLs {
-				at, err := m.receiveState(ctx, client, url)
+				at, err := m.receiveState(ctx, client, one.ID, url)
 				if err == nil {
 					m.logger.Info("received the state of another member", zap.String("peer-id", hex(one.ID)), zap.Uint64("index", at.GetIndex()))
 					if err := archive.NoteRepair(datadir.Private(m.fs), m.config.directory()); err != nil {
@@ -123,7 +126,13 @@ func (m *Member) fetchState(ctx context.Context) error {
 	}
 }
 
-func (m *Member) receiveState(ctx context.Context, client *peer.Client, url string) (*raftpb.SnapshotMetadata, error) {
+// receiveState stores the state of member id. A member with the alarm CORRUPT sends no state, unless it has not applied that alarm yet.
+// So receiveState refuses a state from before the alarm.
+func (m *Member) receiveState(ctx context.Context, client *peer.Client, id uint64, url string) (*raftpb.SnapshotMetadata, error) {
+	alarmed, err := alarmedAt(m.state, id)
+	if err != nil {
+		return nil, err
+	}
 	// A paused member accepts the connection, and a copy may take minutes before its first byte.
 	asking, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -133,6 +142,10 @@ func (m *Member) receiveState(ctx context.Context, client *peer.Client, url stri
 	at, content, err := client.State(ctx, url, m.state.Data.Identity.MemberID)
 	if err != nil {
 		return nil, err
+	}
+	if at.GetIndex() < alarmed {
+		m.logger.Warn("refused the state of another member", zap.String("peer-id", hex(id)), zap.Uint64("index", at.GetIndex()), zap.Uint64("alarm-index", alarmed))
+		return nil, errors.Join(fmt.Errorf("the member has the alarm CORRUPT at entry %d, and its state ends at entry %d", alarmed, at.GetIndex()), content.Close())
 	}
 	return at, errors.Join(m.state.Data.ReceiveReplacement(at.GetIndex(), at.GetTerm(), content), content.Close())
 }

@@ -3,12 +3,15 @@ package server
 import (
 	"context"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
 	"etcd.alt/api/etcdserverpb"
@@ -165,4 +168,40 @@ func TestRepairCorruption_YieldsToForceNewCluster(t *testing.T) {
 	m := start(t, &c)
 	require.NoError(t, m.Close())
 	require.False(t, m.repaired)
+}
+
+// Both members of a tie have the alarm. The follower has not learned that its own alarm is committed, as after a kill.
+func TestRepairCorruption_RefusesAStateFromBeforeItsAlarm(t *testing.T) {
+	t.Parallel()
+	configs := clusterOf(t, 2)
+	var hidden atomic.Uint64 // the index of the second alarm
+	members := startAllWith(t, configs, losing(2, func(m *raftpb.Message) bool {
+		return hidden.Load() != 0 && (m.GetCommit() >= hidden.Load() || m.GetType() == raftpb.MsgTimeoutNow)
+	}))
+	i := leaderOf(t, members)
+	lead, follower := members[i], members[1-i]
+	require.Eventually(t, func() bool { return lead.service.ClusterVersion() == "3.7.0" }, time.Minute, time.Millisecond)
+	tamper(t, follower, putKeys(t, lead, "a"))
+	require.NoError(t, lead.raiseCorrupt(t.Context(), lead.state.Data.Identity.MemberID))
+	require.Eventually(t, func() bool { return len(corruptMembers(follower)) == 1 }, time.Minute, time.Millisecond)
+	hidden.Store(lead.state.View().Applied + 1)
+	require.NoError(t, lead.raiseCorrupt(t.Context(), follower.state.Data.Identity.MemberID))
+	require.NoError(t, lead.Close())
+	require.Len(t, corruptMembers(follower), 1)
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	core, lines := observer.New(zap.InfoLevel)
+	configs[i].RepairCorruption = true
+	m, err := Start(ctx, configs[i], zap.New(core, zap.Hooks(func(e zapcore.Entry) error {
+		if strings.HasSuffix(e.Message, "the state of another member") {
+			cancel()
+		}
+		return nil
+	})))
+	if err == nil {
+		m.Close()
+	}
+	require.Zero(t, lines.FilterMessage("received the state of another member").Len())
+	require.ErrorContains(t, err, "has the alarm CORRUPT")
 }
