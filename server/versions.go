@@ -2,11 +2,13 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
 	"etcd.alt/api/version"
+	"etcd.alt/internal/member"
 )
 
 // versionInterval is the time between two checks of the members' versions by the leader.
@@ -55,8 +57,12 @@ func (m *Member) decideVersion(ctx context.Context) {
 		return
 	}
 	// The answers of the members may have taken seconds. Another leader, or an operator, may have decided meanwhile.
-	if now, err := m.service.CurrentMembers(ctx); err != nil || now.Version != members.Version || now.Downgrade != members.Downgrade {
+	now, err := m.service.CurrentMembers(ctx)
+	if err != nil || now.Version != members.Version || now.Downgrade != members.Downgrade {
 		return
+	}
+	if !slices.EqualFunc(now.Members, members.Members, func(a, b member.Member) bool { return a.ID == b.ID }) {
+		return // a new member may have a lower version
 	}
 	if err := m.service.SetClusterVersion(ctx, lowest); err != nil {
 		m.logger.Warn("failed to update cluster version", zap.Stringer("version", lowest), zap.Error(err))
