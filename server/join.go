@@ -114,15 +114,21 @@ const newTimeout = 10 * time.Second
 
 // checkNew asks the other members of a new cluster whether this one has started before. If it has,
 // it has lost its data and its votes, and must not vote again. A member that does not answer is
-// assumed not to have seen this one start. If no member with data has answered and an error may be temporary, checkNew asks again.
+// assumed not to have seen this one start. If no member of this cluster with data has answered and an error may be temporary,
+// checkNew asks again.
 func (m *Member) checkNew(ctx context.Context, members []member.Member, self member.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, newTimeout)
 	defer cancel()
+	var ids []uint64
+	for _, one := range members {
+		ids = append(ids, one.ID)
+	}
+	cluster := member.ClusterID(ids)
 	for {
 		var answered bool
 		var temporary error
 		err := m.askOthers(ctx, members, self, func(_ *peer.Client, s said) (time.Duration, error) {
-			if answered = answered || s.err == nil; isTemporary(s.err) {
+			if answered = answered || s.cluster == cluster && len(s.members) > 0; isTemporary(s.err) {
 				temporary = s.err
 			}
 			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })

@@ -58,6 +58,34 @@ func TestJoin_BesideAMemberThatLags(t *testing.T) {
 
 // A member has lost its data, and its first request times out. It must not start under its old ID.
 func TestCheckNew_AsksAgainAfterATimeout(t *testing.T) {
+	t.Parallel() // the test mostly waits
+	checkNewAfterTimeout(t)
+}
+
+// A third peer URL answers at once, with a list that shows nothing about this member's cluster.
+func TestCheckNew_AsksAgainAfterAnUnrelatedList(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		cluster uint64
+		list    string
+	}{
+		"another cluster":          {0xc, `[{"id":9,"peerURLs":["http://127.0.0.1:9"]}]`},
+		"a member that is joining": {member.ClusterID([]uint64{1, 2, 3}), `[]`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			third := testmember.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("X-Etcd-Cluster-ID", hex(c.cluster))
+				fmt.Fprint(w, c.list)
+			}))
+			defer third.Close()
+			checkNewAfterTimeout(t, member.Member{ID: 3, PeerURLs: []string{third.URL}})
+		})
+	}
+}
+
+// checkNewAfterTimeout requires that member 2 is refused, although its first request to member 1 times out.
+func checkNewAfterTimeout(t *testing.T, more ...member.Member) {
 	other := testmember.NewHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `[{"id":2,"name":"b","peerURLs":["https://127.0.0.1:1"],"clientURLs":["http://127.0.0.1:3"]}]`)
 	}))
@@ -73,7 +101,7 @@ func TestCheckNew_AsksAgainAfterATimeout(t *testing.T) {
 	m := &Member{config: testConfig(t), logger: zap.NewNop()}
 	m.config.PeerAutoTLS = true
 	self := member.Member{ID: 2}
-	require.ErrorContains(t, m.checkNew(t.Context(), []member.Member{{ID: 1, PeerURLs: []string{other.URL}}, self}, self), "already been bootstrapped")
+	require.ErrorContains(t, m.checkNew(t.Context(), append(more, member.Member{ID: 1, PeerURLs: []string{other.URL}}, self), self), "already been bootstrapped")
 }
 
 // The patience ends while one answer is being checked and another one waits. That answer may object to the start.
