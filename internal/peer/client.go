@@ -106,16 +106,12 @@ func (c *Client) Promote(ctx context.Context, url string, id uint64, authorizati
 	if err != nil {
 		return nil, err
 	}
-	switch a.status {
-	case http.StatusRequestTimeout:
+	if a.status == http.StatusRequestTimeout {
 		return nil, errs.Timeout
-	case http.StatusNotFound:
-		return nil, errs.MemberNotFound
-	case http.StatusPreconditionFailed:
-		for _, known := range promoteTexts {
-			if strings.Contains(a.text(), known.text) {
-				return nil, known.err
-			}
+	}
+	for _, known := range promoteTexts {
+		if a.status == known.status && strings.Contains(a.text(), known.text) {
+			return nil, known.err
 		}
 	}
 	var members []Member

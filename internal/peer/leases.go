@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -141,7 +142,7 @@ func (c *Client) RenewLeases(ctx context.Context, url string, ids []int64) ([]in
 	}
 	ttls := make([]int64, len(ids))
 	switch err := c.askOfLease(ctx, url, pathLeasesBatch, &ask, &res, maxAsk); {
-	case errors.Is(err, errs.LeaseNotFound): // status 404 refers to the endpoint here
+	case errors.Is(err, errNoEndpoint):
 		return ttls, nil
 	case err != nil:
 		return nil, err
@@ -166,6 +167,9 @@ func (c *Client) LeaseTimeToLive(ctx context.Context, url string, id int64, keys
 	return res.LeaseTimeToLiveResponse, err
 }
 
+// errNoEndpoint marks an answer with the status 404 that is not about a lease.
+var errNoEndpoint = errors.New("unknown endpoint")
+
 func (c *Client) askOfLease(ctx context.Context, url, path string, ask, res leaseMessage, most int64) error {
 	body, err := ask.MarshalVT()
 	if err != nil {
@@ -176,9 +180,12 @@ func (c *Client) askOfLease(ctx context.Context, url, path string, ask, res leas
 		return err
 	}
 	for _, known := range leaseTexts {
-		if a.status == known.status {
+		if a.status == known.status && strings.Contains(a.text(), known.text) { // a proxy may send the same status
 			return known.err
 		}
+	}
+	if a.status == http.StatusNotFound {
+		return fmt.Errorf("%w: %w", a.failure(path), errNoEndpoint)
 	}
 	if a.status != http.StatusOK {
 		return a.failure(path)

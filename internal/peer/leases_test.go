@@ -119,6 +119,21 @@ func TestRenewLeases_AcceptsALeaderWithoutTheEndpoint(t *testing.T) {
 	require.Equal(t, []int64{0, 0}, ttls)
 }
 
+// A proxy before the leader may answer so while it has no route. A client would give up its lease, and its locks with it.
+func TestNotFound_OfAnotherServerIsNoAnswer(t *testing.T) {
+	_, c := manage(t, lessor())
+	proxy := member.StartHTTPServer(t, http.NotFoundHandler())
+	defer proxy.Close()
+	_, renewal := c.RenewLease(t.Context(), proxy.URL, 4242)
+	_, timeToLive := c.LeaseTimeToLive(t.Context(), proxy.URL, 4242, true)
+	_, promotion := c.Promote(t.Context(), proxy.URL, 1, "")
+	for _, err := range []error{renewal, timeToLive, promotion} {
+		require.ErrorContains(t, err, "404")
+		require.NotErrorIs(t, err, errs.LeaseNotFound)
+		require.NotErrorIs(t, err, errs.MemberNotFound)
+	}
+}
+
 func TestRenewLeases_RejectsAWrongAnswer(t *testing.T) {
 	for leases, want := range map[int]string{0: "other leases", 1: "other leases", 2: "other leases", maxAsk: errTooLong.Error()} {
 		s := member.StartHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
