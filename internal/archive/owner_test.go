@@ -3,6 +3,7 @@ package archive
 import (
 	"io"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -177,4 +178,43 @@ func TestOwner_OfAReplacedFolder(t *testing.T) {
 	names, err := fs.List(".")
 	require.NoError(t, err)
 	require.Equal(t, []string{"archive", "hidden"}, names)
+}
+
+// unsyncable is a file that accepts writes, and fails each sync.
+type unsyncable struct{ vfs.File }
+
+func (unsyncable) Sync() error { return syscall.EIO }
+
+// unmounted is the read-only mount point of a disk that is not mounted.
+type unmounted struct{ vfs.FS }
+
+func (unmounted) MkdirAll(string, os.FileMode) error { return syscall.EROFS }
+
+// The disk of the archive fails during a sync, and is mounted again. The entry of the failed write has reached the disk.
+func TestOwner_ContinuesAfterFailedSyncAndRemount(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, 1)
+	w.Take(h.put(nil))
+	require.NoError(t, w.Write())
+	h.base(fs)
+	before := h.machine.View().Keys.Revision
+
+	w.segment = unsyncable{w.segment}
+	w.Take(h.put(nil))
+	require.ErrorIs(t, w.Write(), syscall.EIO)
+	require.NoError(t, fs.Rename("archive", "unmounted"))
+	w.o.FS = unmounted{fs}
+	require.Error(t, w.Write())
+	require.ErrorIs(t, w.Write(), syscall.EROFS)
+
+	require.NoError(t, fs.Rename("unmounted", "archive"))
+	w.o.FS = fs
+	w.Take(h.put(nil))
+	require.NoError(t, w.Write())
+	names, err := fs.List(".")
+	require.NoError(t, err)
+	require.Equal(t, []string{"archive"}, names)
+	for revision := before; revision <= before+2; revision++ {
+		h.requireRevision(fs, revision)
+	}
 }

@@ -22,10 +22,8 @@ func (w *Writer) own() error {
 	if w.next > 0 {
 		w.o.Logger.Warn("the folder of the archive was replaced, or used by another process", zap.String("dir", w.o.Dir))
 		w.endSegment()
-		w.log, w.applied, w.next = checksums{}, w.next-1, 0
-		if w.newest != nil {
-			w.log = newChecksums([]*raftpb.Entry{w.newest})
-		}
+		w.log = newChecksums(w.possibleEnds())
+		w.applied, w.next = w.next-1, 0
 	}
 	if w.foreign != "" {
 		bases, segments, err := list(w.o.FS, w.o.Dir)
@@ -41,6 +39,23 @@ func (w *Writer) own() error {
 		return err
 	}
 	return w.owner.take()
+}
+
+// possibleEnds returns the successive entries with which the archive may end: the newest one that was written, and the
+// waiting ones after it. A write that has failed may still have reached the disk.
+func (w *Writer) possibleEnds() (entries []*raftpb.Entry) {
+	next := w.next
+	if w.newest != nil {
+		entries, next = append(entries, w.newest), w.newest.GetIndex()+1
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, r := range w.mu.waiting {
+		if r.entry.GetIndex() == next {
+			entries, next = append(entries, r.entry), next+1
+		}
+	}
+	return entries
 }
 
 func (w *Writer) foreignError() error {
