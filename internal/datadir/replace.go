@@ -26,12 +26,16 @@ func (d *Data) Send(failed func(error)) (store.Applied, io.ReadCloser, error) {
 }
 
 // ReceiveReplacement is Receive for Replace. It also makes a store if the one in force was received at the same entry:
-// a repair may be repeated before the cluster has logged another entry.
+// a repair may be repeated before the cluster has logged another entry. If the log begins after index, it returns an error without
+// reading r, and the caller may try a newer state.
 func (d *Data) ReceiveReplacement(index, term uint64, r io.Reader) error {
+	if prev := d.Recovered.Prev.Index; index < prev {
+		return fmt.Errorf("the state ends at entry %d, and the log of this member begins after entry %d", index, prev)
+	}
 	return d.receiveBy(index, term, d.unpacker(r))
 }
 
-// Replace puts a store that was received at (index, term) in force, before raft is started on this
+// Replace puts the store from ReceiveReplacement at (index, term) in force, before raft is started on this
 // data. Afterwards the caller must close the data, and may open it again.
 //
 // The identity, the votes and the log stay, so the member has forgotten nothing that it has promised to the others:
@@ -44,9 +48,6 @@ func (d *Data) Replace(index, term uint64) error {
 	in, err := d.Take(index, term)
 	if err != nil {
 		return err
-	}
-	if index < r.Prev.Index {
-		return errors.Join(fmt.Errorf("the state ends at entry %d, and the log of this member begins after entry %d", index, r.Prev.Index), d.drop(in.in))
 	}
 	has := r.Prev.Term
 	if at := index - r.Prev.Index; at > uint64(len(r.Entries)) {

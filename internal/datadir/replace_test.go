@@ -100,3 +100,19 @@ func TestReplace_SurvivesAPowerCut(t *testing.T) {
 	require.Equal(t, wal.Position{Index: 9, Term: 3}, d.Recovered.Prev)
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close(), from.Log.Close(), from.Close()))
 }
+
+// A repair tries the next member only if the transfer fails, so the transfer must refuse the state of a lagging member.
+func TestReceiveReplacement_RefusesAStateFromBeforeTheLog(t *testing.T) {
+	from, fs := openMember(t, disk.New(), 1), disk.New()
+	archive := archiveOf(t, from)
+	d := openMember(t, fs, 2)
+	require.NoError(t, d.ReceiveReplacement(9, 3, bytes.NewReader(archive)))
+	require.NoError(t, d.Replace(9, 3))
+	d = openMember(t, cutPower(t, d, fs), 2)
+
+	err := d.ReceiveReplacement(8, 3, bytes.NewReader(archive))
+	require.EqualError(t, err, "the state ends at entry 8, and the log of this member begins after entry 9")
+	require.NoError(t, d.ReceiveReplacement(9, 3, bytes.NewReader(archive)))
+	require.NoError(t, d.Replace(9, 3))
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close(), from.Log.Close(), from.Close()))
+}
