@@ -180,6 +180,36 @@ func TestOwner_OfAReplacedFolder(t *testing.T) {
 	require.Equal(t, []string{"archive", "hidden"}, names)
 }
 
+// An empty folder gets a base, even if the member applies no further entry.
+func TestOwner_OfAnEmptyFolderWithoutEntries(t *testing.T) {
+	for name, replaced := range map[string]bool{"the folder is replaced": true, "the log is empty after a snapshot": false} {
+		t.Run(name, func(t *testing.T) {
+			h, fs, c := newHistory(t), disk.New(), &clock{time.Unix(1_000_000, 0)}
+			h.put(nil)
+			o := h.options(fs)
+			o.Now = c.now
+			w := NewWriter(o, nil, 2)
+			if replaced {
+				w = NewWriter(o, h.log, 2)
+				require.NoError(t, w.Write())
+				require.True(t, w.BaseDue())
+				require.NoError(t, fs.Rename("archive", "hidden"))
+				c.Time = c.Add(beatPause)
+			}
+			defer w.Close()
+			require.NoError(t, w.Write())
+			require.True(t, w.BaseDue())
+			h.base(fs)
+			h.requireRevision(fs, 2)
+
+			w.Take(h.put(nil))
+			require.NoError(t, w.Write())
+			require.False(t, w.BaseDue())
+			h.requireRevision(fs, 3)
+		})
+	}
+}
+
 // unsyncable is a file that accepts writes, and fails each sync.
 type unsyncable struct{ vfs.File }
 

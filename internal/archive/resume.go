@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -93,7 +94,7 @@ func (w *Writer) resume() error {
 			return err
 		}
 	}
-	next := uint64(1)
+	var next uint64
 	switch {
 	case len(a.tail) > 0:
 		if err := w.rewrite(a); err != nil {
@@ -103,9 +104,9 @@ func (w *Writer) resume() error {
 		next = w.newest.GetIndex() + 1
 	case len(a.bases) > 0:
 		next = a.bases[len(a.bases)-1].index + 1
-	default: // an empty archive begins with the oldest entry that waits
+	default: // an empty archive begins with the oldest entry that waits, or else with a base
 		w.mu.Lock()
-		next = max(1, oldest(w.mu.waiting))
+		next = cmp.Or(oldest(w.mu.waiting), w.applied+1)
 		w.mu.Unlock()
 	}
 	if n := len(a.bases); n > 0 {
