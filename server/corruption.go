@@ -37,7 +37,8 @@ const (
 var ErrCorrupt = errors.New("found data inconsistency with peers")
 
 // checkInitialHash compares the keys of this member with those of the others, before clients
-// are served. A member that does not answer in time is not compared.
+// are served. A member that does not answer in time is not compared. If hashes differ, the check passes only if
+// most members have the hash of this one.
 func (m *Member) checkInitialHash(ctx context.Context) error {
 	if !m.config.InitialCorruptCheck {
 		return nil
@@ -47,18 +48,32 @@ func (m *Member) checkInitialHash(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("initial corruption check: %w", err)
 	}
-	differ := 0
-	for _, o := range others {
-		if o.known && o.hash != own.Hash {
-			differ++
-		}
-	}
-	if differ > 0 {
-		return fmt.Errorf("member %x %w: %d of %d other members have another hash at revision %d; remove this member, and add it anew without data",
-			m.state.Data.Identity.MemberID, ErrCorrupt, differ, len(others), own.Revision)
+	if err := initialVerdict(m.state.Data.Identity.MemberID, own, others); err != nil {
+		return err
 	}
 	m.logger.Info("initial corruption check passed", zap.Int64("revision", own.Revision))
 	return nil
+}
+
+// initialVerdict returns the error of checkInitialHash. It advises to delete the data of this member only if most members
+// agree on another hash.
+func initialVerdict(self uint64, own mvcc.Hash, others []otherHash) error {
+	same, differ := 1, 0
+	for _, o := range others {
+		if o.known && o.hash == own.Hash {
+			same++
+		} else if o.known {
+			differ++
+		}
+	}
+	if differ == 0 || 2*same > len(others)+1 {
+		return nil
+	}
+	advice := "no hash has a majority, so the data of this member may be right: keep it until you have compared the keys"
+	if slices.Contains(suspects(self, own.Hash, others), self) {
+		advice = "remove this member, and add it anew without data"
+	}
+	return fmt.Errorf("member %x %w: %d of %d other members have another hash at revision %d; %s", self, ErrCorrupt, differ, len(others), own.Revision, advice)
 }
 
 // routineCorruption compares the hashes of all members while this one leads, at the configured

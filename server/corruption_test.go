@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/store"
 	"etcd.alt/test/member"
 )
@@ -64,7 +65,13 @@ func TestCorruptionCheck_FindsTheMemberThatDiffers(t *testing.T) {
 
 	// The leader itself may be the member that differs.
 	tamper(t, lead, revision)
-	require.ErrorIs(t, lead.checkInitialHash(t.Context()), ErrCorrupt)
+	for _, m := range members {
+		if err := m.checkInitialHash(t.Context()); m == lead {
+			require.ErrorIs(t, err, ErrCorrupt)
+		} else {
+			require.NoError(t, err, "the member has the hash of the majority")
+		}
+	}
 	lead.config.CorruptCheckTime = 20 * time.Millisecond
 	lead.background.Go(lead.routineCorruption)
 	for _, m := range members {
@@ -111,13 +118,43 @@ func TestCorruptionCheck_PassesWithoutTheOthers(t *testing.T) {
 	require.Less(t, took(), hashTimeout)
 }
 
-func TestCorruptionCheck_TakesTheMajorityForRight(t *testing.T) {
-	others := func(hashes ...uint32) (all []otherHash) {
-		for i, h := range hashes {
-			all = append(all, otherHash{id: uint64(i + 2), hash: h, known: h != 0})
-		}
-		return all
+// otherHashes returns the hashes of the members 2, 3 and so on. The hash 0 stands for an unknown one.
+func otherHashes(hashes ...uint32) (all []otherHash) {
+	for i, h := range hashes {
+		all = append(all, otherHash{id: uint64(i + 2), hash: h, known: h != 0})
 	}
+	return all
+}
+
+func TestCorruptionCheck_AdvisesARemovalOnlyWithAMajority(t *testing.T) {
+	const remove, keep = "remove this member", "keep it"
+	for name, c := range map[string]struct {
+		others []otherHash
+		advice string // "" if the check passes
+	}{
+		"alone":                       {nil, ""},
+		"no other is known":           {otherHashes(0, 0), ""},
+		"another differs":             {otherHashes(7, 8), ""},
+		"this one differs":            {otherHashes(8, 8), remove},
+		"of two members":              {otherHashes(8), keep},
+		"one differs, one is unknown": {otherHashes(8, 0), keep},
+		"two against two":             {otherHashes(7, 8, 8), keep},
+		"no two have the same":        {otherHashes(8, 9), keep},
+	} {
+		t.Run(name, func(t *testing.T) {
+			err := initialVerdict(1, mvcc.Hash{Hash: 7}, c.others)
+			if c.advice == "" {
+				require.NoError(t, err)
+				return
+			}
+			require.ErrorIs(t, err, ErrCorrupt)
+			require.ErrorContains(t, err, c.advice)
+		})
+	}
+}
+
+func TestCorruptionCheck_TakesTheMajorityForRight(t *testing.T) {
+	others := otherHashes
 	for name, c := range map[string]struct {
 		own    uint32
 		others []otherHash
