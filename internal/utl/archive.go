@@ -77,6 +77,9 @@ func (t *tool) fromArchive(dir string, moment archive.Moment, scratch string) (p
 
 // moment reads --revision and --time.
 func (r *restore) moment() (m archive.Moment, err error) {
+	if r.revision < 0 {
+		return m, fmt.Errorf("--revision %d is negative", r.revision)
+	}
 	if (r.revision > 0) == (r.time != "") {
 		return m, errors.New("--archive needs either --revision or --time")
 	}

@@ -47,6 +47,14 @@ func TestRestore_RefusesAMomentWithoutAnArchive(t *testing.T) {
 	run(t, 0, "snapshot", "restore", file, "--data-dir", dir)
 }
 
+// The replay of an archive stops at a time only if the revision is 0.
+func TestRestore_RefusesANegativeRevision(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	_, errs := run(t, exitArguments, "snapshot", "restore", "--archive", archiveAt43(t), "--data-dir", dir, "--revision=-1", "--time=1970-01-12T13:46:40Z")
+	require.Contains(t, errs, "--revision -1 is negative")
+	require.NoDirExists(t, dir)
+}
+
 func TestRestore_AcceptsWhatStaysBesideAMovedMember(t *testing.T) {
 	file, dir := snapshot(t), t.TempDir()
 	for _, name := range []string{"lock", "reserve", "repair", "other"} {
