@@ -13,7 +13,7 @@ const lostAndFound = "lost+found"
 
 // content lists a directory, without lostAndFound. An absent directory has no content.
 func content(dir string) ([]fs.DirEntry, error) {
-	entries, err := os.ReadDir(dir)
+	entries, err := os.ReadDir(filepath.Clean(dir)) // "absent/.." does not exist, but paths joined to it do
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
