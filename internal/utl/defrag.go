@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/space"
@@ -47,9 +50,11 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 		return err
 	}
 	t.log.Info("starting defragment", zap.Uint64("current-db-size-bytes", before))
-	if commit := d.Recovered.HardState.GetCommit(); commit > d.Applied.Index {
+	// The commit index on disk may lag, so a compaction after it may have been acknowledged.
+	unapplied := d.Recovered.Entries[d.Applied.Index-d.Recovered.Prev.Index:]
+	if d.Recovered.HardState.GetCommit() > d.Applied.Index || slices.ContainsFunc(unapplied, isCompaction) {
 		t.log.Warn("the last entries are only in the log, so their compactions free no space: start the member and stop it with SIGTERM first",
-			zap.Uint64("log-entries", commit-d.Applied.Index))
+			zap.Int("log-entries", len(unapplied)))
 	}
 	if err := countAndSweep(d); err != nil {
 		return err
@@ -60,6 +65,12 @@ func (t *tool) defragment(ctx context.Context, dir, log string) (err error) {
 	after, err := d.Store().DiskBytes()
 	t.log.Info("finished defragment", zap.Uint64("current-db-size-bytes", after))
 	return err
+}
+
+// isCompaction reports whether an entry has a request for a compaction.
+func isCompaction(e *raftpb.Entry) bool {
+	var r etcdserverpb.InternalRaftRequest
+	return e.GetType() == raftpb.EntryNormal && r.UnmarshalVTUnsafe(e.GetData()) == nil && r.Compaction != nil
 }
 
 // sweepVersions is how many records countAndSweep deletes in one batch.

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/space"
@@ -73,6 +74,25 @@ func TestDefrag_WarnsOfEntriesThatAreNotApplied(t *testing.T) {
 	stopped(t, dir, "")
 	_, errs := run(t, 0, "defrag", "--data-dir", dir)
 	require.Contains(t, errs, onlyInTheLog)
+}
+
+// The commit index is written with the next entry or later, so a killed member may have acknowledged the entry after it.
+func TestDefrag_WarnsOfACompactionAfterTheCommitIndex(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	run(t, 0, "snapshot", "restore", snapshot(t), "--data-dir", dir)
+	defragAfter := func(request *etcdserverpb.InternalRaftRequest) (stderr string) {
+		withKeys(t, dir, func(d *datadir.Data, _ *mvcc.Update) {
+			data, err := request.MarshalVT()
+			require.NoError(t, err)
+			index := d.Recovered.Prev.Index + uint64(len(d.Recovered.Entries)) + 1
+			require.NoError(t, d.Log.Append(wal.Batch{Entries: []*raftpb.Entry{{Term: &d.Applied.Term, Index: &index, Data: data}}}))
+		})
+		_, stderr = run(t, 0, "defrag", "--data-dir", dir)
+		return stderr
+	}
+	// A follower of a busy cluster has such entries after SIGTERM, too.
+	require.NotContains(t, defragAfter(&etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("k")}}), onlyInTheLog)
+	require.Contains(t, defragAfter(&etcdserverpb.InternalRaftRequest{Compaction: &etcdserverpb.CompactionRequest{Revision: 43}}), onlyInTheLog)
 }
 
 func TestDefrag_DeletesTheReserveOnAFullDisk(t *testing.T) {
