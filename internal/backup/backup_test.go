@@ -134,6 +134,18 @@ func TestRestore_KeepsTheHashesOfAllRevisions(t *testing.T) {
 	require.ErrorIs(t, err, errs.FutureRev)
 }
 
+// The hash is the one that upstream's members give.
+func TestHashKV_HashesNoRecordsAtANegativeRevision(t *testing.T) {
+	f, err := Open(vfs.Default, upstreams(t))
+	require.NoError(t, err)
+	defer f.Close()
+	for _, revision := range []int64{-1, -2} {
+		h, err := f.HashKV(revision)
+		require.NoError(t, err)
+		require.Equal(t, mvcc.Hash{Hash: 1084519789, Revision: revision, Compacted: 34}, h)
+	}
+}
+
 func TestWriteTo_GivesBackWhatWasRestored(t *testing.T) {
 	first := upstreams(t)
 	want, got := buckets(t, first), buckets(t, saved(t, restored(t, first, Options{})))

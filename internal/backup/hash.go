@@ -11,7 +11,7 @@ import (
 )
 
 // HashKV returns the hash that a member with the data of the file gives for its keys up to a
-// revision; 0 stands for the newest. Errors: errs.Compacted, errs.FutureRev.
+// revision; 0 stands for the newest. A negative revision has no records. Errors: errs.Compacted, errs.FutureRev.
 func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 	h := mvcc.Hash{Compacted: -1}
 	if _, err := f.db.ForEach(metaBucket, func(key, value []byte) error {
@@ -35,7 +35,7 @@ func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 		h.Revision = newest
 	case revision > newest:
 		return h, errs.FutureRev
-	case revision < h.Compacted:
+	case revision > 0 && revision < h.Compacted:
 		return h, errs.Compacted
 	}
 	sum := crc32.New(castagnoli)
