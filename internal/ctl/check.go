@@ -173,11 +173,11 @@ func (t *tool) judge(m measured, rate int) error {
 	line(m.slowest <= slowestPut, fmt.Sprintf("Slowest request took %fs", m.slowest), fmt.Sprintf("Slowest request took too long: %fs", m.slowest))
 	line(m.deviation <= mostDeviation, fmt.Sprintf("Stddev is %fs", m.deviation), fmt.Sprintf("Stddev too high: %fs", m.deviation))
 	t.verdict(good)
-	fmt.Fprintln(t.stdout)
+	_, err := fmt.Fprintln(t.stdout)
 	if !good {
 		return said()
 	}
-	return nil
+	return err
 }
 
 // verdict prints PASS or FAIL.
@@ -210,8 +210,8 @@ func (t *tool) checkScale(ctx context.Context, c *client.Client, load workload, 
 		return said()
 	}
 	t.verdict(true)
-	fmt.Fprintf(t.stdout, ": Approximate system memory used : %.2f MB.\n", max(after-before, 0)/(1<<20))
-	return nil
+	_, err = fmt.Fprintf(t.stdout, ": Approximate system memory used : %.2f MB.\n", max(after-before, 0)/(1<<20))
+	return err
 }
 
 // residentBytes returns the memory of the member at an endpoint, from its metrics.

@@ -131,7 +131,9 @@ func (t *tool) userGetCommand() *cobra.Command {
 
 // showRolesOf shows the roles of a user one after the other, in the selected format.
 func (t *tool) showRolesOf(ctx context.Context, c *client.Client, user string, roles []string) error {
-	fmt.Fprintf(t.stdout, "User: %s\n", user)
+	if _, err := fmt.Fprintf(t.stdout, "User: %s\n", user); err != nil {
+		return err
+	}
 	for _, role := range roles {
 		r, err := c.RoleGet(ctx, role)
 		if err != nil {
