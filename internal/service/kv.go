@@ -187,7 +187,7 @@ func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, ad
 	}
 	if r.PrevKv && !admitted {
 		if e, ok := s.admit(c, func(v *mvcc.View, room *mvcc.Room) bool { return machine.FitsPut(v, r, room) }); !ok {
-			s.admitLater(c, e, func() error { return nil }, func() { s.putAgain(c, caughtUp, true) })
+			s.admitLater(c, e, func() error { return errIfEnded(c) }, func() { s.putAgain(c, caughtUp, true) })
 			return
 		}
 	}
