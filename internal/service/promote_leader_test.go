@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,4 +26,18 @@ func TestPromote_GoesToTheNextLeaderWithoutATimeout(t *testing.T) {
 	<-asked
 	f.heartbeat(3, 3)
 	require.ErrorIs(t, <-promoted, errs.LearnerNotReady)
+}
+
+// A leader of the first release or of upstream accepts only the token, so a failed request must not be its last use.
+func TestPromote_UsesItsAuthorizationsInTurn(t *testing.T) {
+	f := follow(t)
+	var sent []string
+	f.service.c.Peers.Promote = func(_ context.Context, _ []string, _ uint64, authorization string) error {
+		if sent = append(sent, authorization); len(sent) < 3 {
+			return io.ErrUnexpectedEOF
+		}
+		return errs.LearnerNotReady
+	}
+	require.ErrorIs(t, f.service.Promote(t.Context(), 4, "token", "name"), errs.LearnerNotReady)
+	require.Equal(t, []string{"token", "name", "token"}, sent)
 }
