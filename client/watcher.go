@@ -114,8 +114,14 @@ func (w *watcher) takeLocked(res *etcdserverpb.WatchResponse) error {
 	return nil
 }
 
+// isOver reports whether the context has ended or the client was closed. The watch then ends a moment later.
+func (w *watcher) isOver() bool { return w.ctx.Err() != nil || w.c.isClosed() }
+
 // deliverLocked passes a response to the reader, or queues it.
 func (w *watcher) deliverLocked(res WatchResponse) {
+	if w.isOver() {
+		return // the queue may have been discarded, so res would follow a gap
+	}
 	if !w.draining {
 		select {
 		case w.out <- res:
@@ -177,7 +183,7 @@ func (w *watcher) routineDrain() {
 func (w *watcher) dequeue() (res WatchResponse, ok bool) {
 	w.c.watches.mu.Lock()
 	defer w.c.watches.mu.Unlock()
-	over := w.ctx.Err() != nil || w.c.isClosed()
+	over := w.isOver()
 	if len(w.queue) > 0 && !over {
 		res, w.queue[0] = w.queue[0], WatchResponse{} // the array must not keep the events alive
 		w.queue = w.queue[1:]

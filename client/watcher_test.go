@@ -2,11 +2,14 @@ package client
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
 	"etcd.alt/test/bubble"
 )
@@ -56,4 +59,82 @@ func TestWatcher_ResumedWatchesShareALimit(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, withBorrowed, overflow(b), "the end of a watch returns the bytes")
 	})
+}
+
+// lateContext delays the functions of context.AfterFunc until release is closed, as a busy scheduler may.
+type lateContext struct {
+	context.Context
+	release chan struct{}
+}
+
+// Value hides the parent, so that package context calls the method AfterFunc.
+func (lateContext) Value(any) any { return nil }
+
+func (c lateContext) AfterFunc(do func()) func() bool {
+	return context.AfterFunc(c.Context, func() { <-c.release; do() })
+}
+
+// heldStream holds back the response with one revision until release is closed.
+type heldStream struct {
+	grpc.ClientStream
+	revision int64
+	release  chan struct{}
+}
+
+func (s heldStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	if m.(*etcdserverpb.WatchResponse).Header.GetRevision() == s.revision {
+		<-s.release
+	}
+	return err
+}
+
+// The end of a watch discards its queue. A reader that stores the last revision must not get a later event.
+func TestWatcher_LeavesNoGapAtItsEnd(t *testing.T) {
+	for _, end := range []string{"cancel", "Close"} {
+		t.Run(end, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				f := startNear(t, func(c *received) error {
+					c.create()
+					c.send(&etcdserverpb.WatchResponse{Header: header(10), Created: true})
+					for revision := int64(11); revision <= 14; revision++ {
+						c.send(&etcdserverpb.WatchResponse{Header: header(revision), Events: []*Event{putAt("k", revision)}})
+					}
+					<-c.ctx.Done()
+					return c.ctx.Err()
+				})
+				last, ending := make(chan struct{}), make(chan struct{})
+				c := connectTo(t, Config{Endpoints: []string{f.address}, DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(
+					func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+						stream, err := next(ctx, desc, conn, method, options...)
+						return heldStream{stream, 14, last}, err
+					})}})
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				w := c.Watch(lateContext{ctx, ending}, "k")
+				synctest.Wait()
+				var routines sync.WaitGroup
+				if end == "cancel" {
+					cancel()
+				} else {
+					routines.Go(func() { c.Close() })
+				}
+				synctest.Wait()
+				var revisions []int64
+				routines.Go(func() {
+					for res := range w {
+						for _, e := range res.Events {
+							revisions = append(revisions, e.Kv.ModRevision)
+						}
+					}
+				})
+				synctest.Wait()
+				close(last)
+				synctest.Wait()
+				close(ending)
+				routines.Wait()
+				require.Equal(t, []int64{11}, revisions)
+			})
+		})
+	}
 }
