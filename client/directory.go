@@ -42,7 +42,7 @@ func (d *directory) reportLocked() error {
 	for _, e := range d.all {
 		h := was[e]
 		if h == nil {
-			h = &health{endpoint: e.text}
+			h = &health{endpoint: e}
 		}
 		d.health[e] = h
 		a := withHealth(resolver.Address{Addr: e.address, ServerName: e.authority}, h)

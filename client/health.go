@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -33,7 +34,7 @@ var errSilentMember = status.Error(codes.Unavailable, "client: the member does n
 
 // health is the client's record of the health of one endpoint.
 type health struct {
-	endpoint string
+	endpoint endpoint
 	// doubtful is set while the member does not answer or has no leader. Calls prefer others.
 	doubtful atomic.Bool
 	// leaderless is set if the member answered its last check with errs.NoLeader.
@@ -60,6 +61,12 @@ func (h *health) detach(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.streams, s)
+}
+
+func (h *health) hasStreams() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.streams) > 0
 }
 
 func (h *health) moveStreams() {
@@ -115,7 +122,7 @@ func (c *Client) try(ctx context.Context, m method) *attempt {
 // election timeout.
 func (a *attempt) check() {
 	h := a.route.taken.Load()
-	well := h == nil || a.c.isWell(a.ctx, h, !a.m.local)
+	well := h == nil || isWell(a.ctx, a.c.conn, h, !a.m.local)
 	if a.ctx.Err() != nil || well && a.state.Load() != attemptPending {
 		return
 	}
@@ -157,14 +164,14 @@ const methodHealth = "/grpc.health.v1.Health/Check"
 
 // isWell reports whether a member answers a health check. If leader is true, the member must also have a leader.
 // If the check times out while data arrives, the member passes, because the reply may wait behind that data.
-func (c *Client) isWell(ctx context.Context, h *health, leader bool) bool {
+func isWell(ctx context.Context, conn *grpc.ClientConn, h *health, leader bool) bool {
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, routeKey{}, &route{only: h}), checkTimeout)
 	defer cancel()
 	if leader && !leaderRequired(ctx) {
 		ctx = WithRequireLeader(ctx)
 	}
 	arrivals := h.arrivals.Load()
-	err := translate(ctx, c.conn.Invoke(outgoing(ctx, ""), methodHealth, &healthpb.HealthCheckRequest{}, &healthpb.HealthCheckResponse{}))
+	err := translate(ctx, conn.Invoke(outgoing(ctx, ""), methodHealth, &healthpb.HealthCheckRequest{}, &healthpb.HealthCheckResponse{}))
 	h.leaderless.Store(errors.Is(err, errs.NoLeader))
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -177,17 +184,35 @@ func (c *Client) isWell(ctx context.Context, h *health, leader bool) bool {
 	return status.Code(err) != codes.Unavailable // any other error shows that the member responds
 }
 
+// checkMember is like isWell, but also reaches a member that is no longer among the endpoints. Its watches stay on the
+// old connection, which accepts no new calls. So the check needs a connection of its own.
+func (c *Client) checkMember(ctx context.Context, h *health, leader bool) bool {
+	if c.members.has(h) {
+		return isWell(ctx, c.conn, h, leader)
+	}
+	conn, err := c.connect(&directory{all: []endpoint{h.endpoint}, health: map[endpoint]*health{h.endpoint: h}})
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	return isWell(ctx, conn, h, leader)
+}
+
 // routineCheck checks the member of a watch stream until ctx ends. A client that only waits for a lock makes no call that would
 // notice a silent member. It would miss its turn, and so block all other clients.
 func (c *Client) routineCheck(ctx context.Context, h *health) {
-	ctx = metadata.NewOutgoingContext(ctx, nil) // a member without a leader ends the stream by itself
+	leader := !leaderRequired(ctx) // otherwise a member without a leader ends the stream by itself
+	ctx = metadata.NewOutgoingContext(ctx, nil)
 	for {
 		select {
 		case <-time.After(watchCheck):
 		case <-ctx.Done():
 			return
 		}
-		if !c.isWell(ctx, h, false) && ctx.Err() == nil {
+		if c.members.count() < 2 && c.members.has(h) {
+			continue // there is no other member until the endpoints change
+		}
+		if !c.checkMember(ctx, h, leader) && ctx.Err() == nil {
 			c.doubt(h)
 		}
 	}
@@ -202,15 +227,15 @@ func (c *Client) doubt(h *health) {
 
 func (c *Client) routineDoubt(h *health) {
 	began := time.Now()
-	c.logger.Warn("avoiding endpoint: it does not answer, or has no leader", zap.String("endpoint", h.endpoint))
-	for pause := 4 * firstPause; c.members.has(h); pause = min(2*pause, lastPause) {
+	c.logger.Warn("avoiding endpoint: it does not answer, or has no leader", zap.String("endpoint", h.endpoint.text))
+	for pause := 4 * firstPause; c.members.has(h) || h.hasStreams(); pause = min(2*pause, lastPause) {
 		select {
 		case <-time.After(pause):
 		case <-c.closed:
 			return
 		}
-		if c.isWell(context.Background(), h, true) {
-			c.logger.Info("using endpoint again", zap.String("endpoint", h.endpoint), zap.Duration("avoided", time.Since(began)))
+		if c.checkMember(context.Background(), h, true) {
+			c.logger.Info("using endpoint again", zap.String("endpoint", h.endpoint.text), zap.Duration("avoided", time.Since(began)))
 			break
 		}
 		if time.Since(began) > moveAfter && c.members.anyWell() {

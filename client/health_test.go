@@ -165,6 +165,75 @@ func watchAMemberThatHangs(t *testing.T, calls bool) {
 	})
 }
 
+// A watch begins at one member. Then the endpoints change, and a minute later that member fails.
+func TestHealth_AWatchIsCheckedAfterSetEndpoints(t *testing.T) {
+	for _, one := range []struct {
+		name          string
+		before, after string // the members in the endpoints
+		leaderless    bool   // the member loses its leader instead of hanging
+	}{
+		{"removed", "ab", "bc", false},
+		{"removed with one left", "ab", "b", false},
+		{"replaced", "a", "b", false},
+		{"others added", "a", "ab", false},
+		{"others added and leader lost", "a", "ab", true},
+	} {
+		t.Run(one.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var failed atomic.Bool
+				a := startNear(t, func(c *received) error {
+					md, _ := metadata.FromIncomingContext(c.ctx)
+					switch {
+					case failed.Load() && one.leaderless && len(md.Get(requireLeader)) > 0:
+						return answer(errs.Status(errs.NoLeader))
+					case failed.Load() && !one.leaderless:
+					case c.method != methodWatch.path:
+						return well(10)(c)
+					default:
+						c.create()
+						c.send(&etcdserverpb.WatchResponse{Header: header(10), Created: true})
+					}
+					<-c.ctx.Done()
+					return c.ctx.Err()
+				})
+				other := func(c *received) error {
+					switch {
+					case c.method != methodWatch.path:
+						return well(20)(c)
+					case a.count(methodWatch) == 0:
+						return answer(codes.Unavailable, "the test wants the watch to begin at the other member")
+					}
+					c.create()
+					c.send(&etcdserverpb.WatchResponse{Header: header(20), Created: true})
+					c.send(&etcdserverpb.WatchResponse{Header: header(20), Events: []*mvccpb.Event{putAt("k", 15)}})
+					<-c.ctx.Done()
+					return c.ctx.Err()
+				}
+				members := map[rune]*fake{'a': a, 'b': startNear(t, other), 'c': startNear(t, other)}
+				endpoints := func(names string) (all []string) {
+					for _, name := range names {
+						all = append(all, members[name].address)
+					}
+					return all
+				}
+				c := connectTo(t, Config{Endpoints: endpoints(one.before)})
+				w := c.Watch(within(t, 10*time.Minute), "k", WithCreatedNotify())
+				require.True(t, (<-w).Created)
+				require.NoError(t, c.SetEndpoints(endpoints(one.after)...))
+				time.Sleep(time.Minute)
+				require.Empty(t, w, "the watch has left a healthy member")
+				require.Equal(t, 1, a.count(methodWatch))
+
+				failed.Store(true)
+				res, ok := <-w
+				require.True(t, ok, "the watch has stayed")
+				require.NoError(t, res.Err())
+				require.Len(t, res.Events, 1)
+			})
+		})
+	}
+}
+
 // slowConn receives 10 KB a second.
 type slowConn struct{ net.Conn }
 

@@ -254,7 +254,7 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 	s.begin(token)
 	var sender sync.WaitGroup
 	sender.Go(func() { s.routineSend(ctx, stream) })
-	if h := r.taken.Load(); h != nil && s.c.members.count() > 1 && s.c.config.DialKeepAliveTime == 0 {
+	if h := r.taken.Load(); h != nil && s.c.config.DialKeepAliveTime == 0 {
 		sender.Go(func() { s.c.routineCheck(ctx, h) })
 	}
 	for err == nil {
