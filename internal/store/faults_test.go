@@ -64,9 +64,7 @@ func (l *lives) start() {
 	t, h := l.t, l.h
 	if l.rng.IntN(4) == 0 {
 		l.fail()
-		o := l.options()
-		o.DisableAutomaticCompactions = true // the engine panics if it has begun one, and then fails to open
-		s, err := Open(o)
+		s, err := Open(l.options())
 		l.fs.Inject(nil)
 		image := l.image()
 		if err == nil {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -54,5 +55,56 @@ func TestOpen_ClosesADamagedStoreBeforeItReturns(t *testing.T) {
 	for range 20 { // each attempt needs the lock of the one before
 		_, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20, DisableAutomaticCompactions: true})
 		require.ErrorContains(t, err, tableSuffix+" is damaged")
+	}
+}
+
+// overlappingTables returns a disk with a closed store that has n overlapping tables in level 0.
+func overlappingTables(t *testing.T, n int64, inEngine bool) *disk.FS {
+	t.Helper()
+	fs := disk.New()
+	s, err := Open(Options{FS: fs, Dir: testDir, InEngine: inEngine, DisableAutomaticCompactions: true})
+	require.NoError(t, err)
+	for main := range n {
+		put(t, s, main+1, "a")
+		require.NoError(t, s.Flush())
+	}
+	image := fs.KillImage()
+	require.NoError(t, s.Retire())
+	return image
+}
+
+// The engine flushes while it opens, and writes its options afterwards. If that write fails, it frees the caches
+// that a compaction would use.
+func TestOpen_BeginsNoCompactionIfItFails(t *testing.T) {
+	start := overlappingTables(t, 8, false)
+	for range 50 {
+		fs := start.KillImage()
+		var compacted atomic.Bool
+		fs.Inject(func(op disk.Op, path string) error {
+			if op == disk.OpCreate && strings.HasSuffix(path, tableSuffix) {
+				compacted.Store(true)
+			}
+			if op == disk.OpWrite && strings.HasSuffix(path, ".dbtmp") {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		_, err := Open(Options{FS: fs, Dir: testDir})
+		require.ErrorIs(t, err, syscall.ENOSPC)
+		require.False(t, compacted.Load())
+	}
+}
+
+// With so many tables, each flush waits for a compaction. The upgrade of the format flushes within Open.
+func TestOpen_CompactsAStoreThatStallsWrites(t *testing.T) {
+	for _, inEngine := range []bool{false, true} {
+		fs := overlappingTables(t, l0Stop, inEngine)
+		require.NoError(t, returns(t, func() error {
+			s, err := Open(Options{FS: fs, Dir: testDir})
+			if err != nil {
+				return err
+			}
+			return s.Close()
+		}))
 	}
 }

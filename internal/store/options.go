@@ -144,6 +144,7 @@ func (s *Store) engineOptions() *pebble.Options {
 		},
 	}
 	o.MaxOpenFiles = s.opts.MaxOpenFiles
+	o.Experimental.CompactionScheduler = s.merging
 	o.CompactionConcurrencyRange = func() (lower, upper int) {
 		if s.littleSpace() { // the remaining space is planned for the output of one compaction
 			return 1, 1

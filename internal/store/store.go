@@ -29,6 +29,7 @@ type Store struct {
 	users   users
 	tidying tidier
 	stall   stallGauge
+	merging *scheduler // of the engine's compactions
 	// committing is held by each commit while the segments may have its records, and the engine does not have their entries yet.
 	committing sync.RWMutex
 
@@ -55,7 +56,7 @@ type Store struct {
 // against other processes. If the engine finds damage meanwhile, Open returns an error with the
 // name of the file. If the engine fails to write, its files and its lock may stay open until the process ends.
 func Open(o Options) (*Store, error) {
-	s := &Store{opts: o.withDefaults()}
+	s := &Store{opts: o.withDefaults(), merging: newScheduler()}
 	s.records = segment.New(segment.Options{
 		FS: s.opts.FS, Dir: s.opts.Dir, Bytes: s.opts.SegmentBytes, Files: s.opts.MaxOpenFiles / 4, ReadOnly: s.opts.ReadOnly,
 		Unused: s.tidying.wake, LittleSpace: s.littleSpace, Shared: s.opts.Shared, Stopping: s.tidying.stopping,
@@ -107,6 +108,7 @@ func (s *Store) open() error {
 	s.reader.source, s.reader.enter, s.reader.leave, s.reader.alive, s.reader.damage = db, s.enter, s.users.leave, s.alive, s.damage
 	err = s.checkFormat()
 	if err == nil {
+		s.merging.start()
 		err = s.openRecords()
 	}
 	if err != nil {
@@ -149,6 +151,7 @@ func (s *Store) checkFormat() error {
 		case v < formatEngine:
 			return fmt.Errorf("written in format %d, before the first release; this program knows format %d", v, formatVersion)
 		case v == formatEngine && !s.opts.ReadOnly && !s.opts.InEngine:
+			s.merging.start() // the flush may wait for a compaction
 			return s.setFormat(formatVersion)
 		}
 		return nil
