@@ -108,3 +108,30 @@ func TestOpen_CompactsAStoreThatStallsWrites(t *testing.T) {
 		}))
 	}
 }
+
+// Open fails at each of its writes in turn. The next Open, in the same process, finds room.
+func TestOpen_ReleasesTheLockAfterAFailedWrite(t *testing.T) {
+	for name, start := range map[string]*disk.FS{"new": disk.New(), "existing": overlappingTables(t, 1, false)} {
+		t.Run(name, func(t *testing.T) {
+			for writes := int64(0); ; writes++ {
+				fs := start.KillImage()
+				var done atomic.Int64
+				fs.Inject(func(op disk.Op, _ string) error {
+					if op != disk.OpOpen && op != disk.OpRead && op != disk.OpRemove && done.Add(1) > writes {
+						return syscall.ENOSPC
+					}
+					return nil
+				})
+				s, err := Open(Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20})
+				fs.Inject(nil)
+				if err == nil {
+					require.NoError(t, s.Close())
+					return
+				}
+				s = open(t, fs)
+				put(t, s, 2, "b")
+				require.NoError(t, s.Close())
+			}
+		})
+	}
+}

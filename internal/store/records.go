@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -28,6 +30,22 @@ func (f recordsFirst) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 	}
 	return tableFile{file, f.store}, nil
 }
+
+// Lock implements vfs.FS.
+func (f recordsFirst) Lock(name string) (io.Closer, error) {
+	lock, err := f.FS.Lock(name)
+	if err != nil {
+		return nil, err
+	}
+	f.store.lock = &engineLock{sync.OnceValue(lock.Close)}
+	return f.store.lock, nil
+}
+
+// engineLock is the engine's lock of its directory. Open closes it if the engine is blocked for ever.
+type engineLock struct{ release func() error }
+
+// Close implements io.Closer. Further calls return the same result.
+func (l *engineLock) Close() error { return l.release() }
 
 // OpenDir implements vfs.FS.
 func (f recordsFirst) OpenDir(name string) (vfs.File, error) {

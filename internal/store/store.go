@@ -49,12 +49,14 @@ type Store struct {
 	failing sync.Once   // closes reader.failed
 	torn    string      // the manifest, if its end was damaged at Open
 	damaged atomic.Bool // the store died from a damaged file or a failed rewrite of segments, so the engine can still be closed
+	lock    *engineLock // nil until the engine has locked the directory
 }
 
 // Open opens the store in o.Dir, or creates it. It checks the version of the format. The caller
 // checks with Identity whether the store belongs to this member. The engine locks the directory
 // against other processes. If the engine finds damage meanwhile, Open returns an error with the
-// name of the file. If the engine fails to write, its files and its lock may stay open until the process ends.
+// name of the file. If the engine fails to write, its files may stay open until the process ends. Its lock stays only if
+// that write belongs to a compaction, or to the upgrade of format 2.
 func Open(o Options) (*Store, error) {
 	s := &Store{opts: o.withDefaults(), merging: newScheduler()}
 	s.records = segment.New(segment.Options{
@@ -77,6 +79,9 @@ func Open(o Options) (*Store, error) {
 		// The engine may hold its locks for ever, so that open never returns. If it returns, the store is closed.
 		<-s.death.signal
 		err = s.death.err
+		if s.lock != nil && !s.merging.started.Load() { // without compactions, the failed write was the last one
+			err = Join(err, s.lock.Close())
+		}
 		go func() {
 			if <-opened == nil {
 				_ = s.closeFiles(false)
