@@ -1,6 +1,7 @@
 package access
 
 import (
+	"context"
 	"net/url"
 	"strings"
 )
@@ -19,6 +20,20 @@ func (c Credential) Authorization() string {
 		return emptyToken // a client must not be able to forge certificateScheme
 	}
 	return c.token
+}
+
+// ForwardedAuthorization returns the authorization for a request to the leader, after so many requests have failed.
+//
+// A simple token expires on each member that does not see it in use, so the leader may refuse a token that is valid
+// here. Every second request therefore names the user, if the token is still valid after a barrier. The other requests
+// have the token, because upstream and the first release accept no name.
+func (g *Guard) ForwardedAuthorization(ctx context.Context, c Credential, failed int) string {
+	if failed%2 == 1 && c.token != "" && g.c.Proposer.Barrier(ctx) == nil {
+		if by, err := g.Permissions(g.c.View(), c); err == nil && by.Subject.User != "" {
+			c = Credential{name: by.Subject.User}
+		}
+	}
+	return c.Authorization()
 }
 
 // Authorized parses the result of Credential.Authorization. It trusts the other member with the

@@ -24,3 +24,15 @@ func TestAuthorization_SurvivesForwarding(t *testing.T) {
 		require.Equal(t, Credential{token: emptyToken}, Authorized(bad))
 	}
 }
+
+// The name of a user must not outlive the token, even at a member that lags.
+func TestForwardedAuthorization_NamesOnlyTheUserOfAValidToken(t *testing.T) {
+	m := newMember(t, true)
+	alice := m.login("alice")
+	c := m.credential(perKey, alice, m.g.CredentialOf)
+	for failed, want := range []string{alice, "Certificate alice", alice, "Certificate alice"} {
+		require.Equal(t, want, m.g.ForwardedAuthorization(t.Context(), c, failed))
+	}
+	m.changePassword("alice")
+	require.Equal(t, alice, m.g.ForwardedAuthorization(t.Context(), c, 1))
+}

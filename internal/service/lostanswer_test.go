@@ -252,7 +252,7 @@ func TestMemberPromote_LostAnswer(t *testing.T) {
 				attempt++
 				return c.answers(f, attempt)
 			}
-			err := f.service.Promote(t.Context(), c.id, "")
+			err := f.service.Promote(t.Context(), c.id, access.Credential{})
 			if c.want != nil {
 				require.ErrorIs(t, err, c.want)
 				return

@@ -22,27 +22,24 @@ func (s *Service) memberPromote(ctx context.Context, stream *rpc.Stream) error {
 	if err := receive(stream, &r); err != nil {
 		return err
 	}
-	// The leader may refuse a token that is valid here: a simple token expires on each member that does not see it in
-	// use. The name of the user works then. The token comes first, because older leaders and upstream accept no name.
-	who := s.access.LastingCredentialOf(stream)
-	if err := s.Promote(ctx, r.ID, who.Authorization(), who.WithoutToken().Authorization()); err != nil {
+	if err := s.Promote(ctx, r.ID, s.access.CredentialOf(stream)); err != nil {
 		return toStatus(err)
 	}
 	return stream.Send(&etcdserverpb.MemberPromoteResponse{Header: s.protoHeader(0), Members: s.members()})
 }
 
-// Promote makes a learner a voter: here if this member leads, else at the leader. The requests
-// to the leader use the caller's authorizations in turn; there must be at least one. When Promote
-// returns nil, this member has applied the promotion.
+// Promote makes a learner a voter: here if this member leads, else at the leader, which
+// gets the caller's credential. When Promote returns nil, this member has applied the
+// promotion.
 //
 // The answer of the leader may be lost after it has proposed the promotion. So the call also
 // succeeds if the learner has become a voter since the call began. If the outcome stays
 // unknown, the error is errs.Timeout, and the caller may try again.
-func (s *Service) Promote(ctx context.Context, id uint64, authorizations ...string) error {
+func (s *Service) Promote(ctx context.Context, id uint64, caller access.Credential) error {
 	before, _ := s.c.Machine.View().Members.Get(id)
 	limited, cancel := context.WithTimeout(ctx, promoteTimeout)
 	defer cancel()
-	err := s.promoteAnywhere(limited, id, authorizations)
+	err := s.promoteAnywhere(limited, id, caller)
 	if before.Learner && errors.Is(err, errs.MemberNotLearner) {
 		err = s.proposer.Barrier(limited) // an earlier attempt has succeeded
 	}
@@ -58,14 +55,14 @@ func (s *Service) Promote(ctx context.Context, id uint64, authorizations ...stri
 }
 
 // promoteAnywhere calls PromoteHere, here or at the leader, until there is an answer.
-func (s *Service) promoteAnywhere(ctx context.Context, id uint64, authorizations []string) error {
+func (s *Service) promoteAnywhere(ctx context.Context, id uint64, caller access.Credential) error {
 	for sent := 0; ; {
 		err := s.PromoteHere(ctx, id)
 		if !errors.Is(err, errs.NotLeader) {
 			return err
 		}
 		if leader, known := s.c.Machine.View().Members.Get(s.c.Replica.Status().Leader); known && leader.ID != s.c.MemberID {
-			authorization := authorizations[sent%len(authorizations)]
+			authorization := s.access.ForwardedAuthorization(ctx, caller, sent)
 			sent++
 			forward := func(ctx context.Context) error { return s.c.Peers.Promote(ctx, leader.PeerURLs, id, authorization) }
 			if err := s.proposer.WhileLeads(ctx, leader.ID, forward); err == nil {

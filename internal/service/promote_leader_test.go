@@ -2,12 +2,12 @@ package service
 
 import (
 	"context"
-	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/internal/access"
 )
 
 // The leader neither answers nor closes its connections.
@@ -22,22 +22,8 @@ func TestPromote_GoesToTheNextLeaderWithoutATimeout(t *testing.T) {
 		return ctx.Err()
 	}
 	promoted := make(chan error, 1)
-	go func() { promoted <- f.service.Promote(t.Context(), 4, "") }()
+	go func() { promoted <- f.service.Promote(t.Context(), 4, access.Credential{}) }()
 	<-asked
 	f.heartbeat(3, 3)
 	require.ErrorIs(t, <-promoted, errs.LearnerNotReady)
-}
-
-// A leader of the first release or of upstream accepts only the token, so a failed request must not be its last use.
-func TestPromote_UsesItsAuthorizationsInTurn(t *testing.T) {
-	f := follow(t)
-	var sent []string
-	f.service.c.Peers.Promote = func(_ context.Context, _ []string, _ uint64, authorization string) error {
-		if sent = append(sent, authorization); len(sent) < 3 {
-			return io.ErrUnexpectedEOF
-		}
-		return errs.LearnerNotReady
-	}
-	require.ErrorIs(t, f.service.Promote(t.Context(), 4, "token", "name"), errs.LearnerNotReady)
-	require.Equal(t, []string{"token", "name", "token"}, sent)
 }
