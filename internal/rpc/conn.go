@@ -40,6 +40,7 @@ type Conn struct {
 	free       []*Call     // finished calls that can be reused
 	whole      []wholeCall // calls with a complete message but an open stream
 	ran        bool        // an inline handler ran since the last call of Options.OnBurstHandled
+	shortRead  bool        // limitRead has set a deadline for the next read
 	burstAt    int64       // when the engine began to process the present input
 	gotPreface bool        // the client's first SETTINGS arrived
 	control    bucket
@@ -224,6 +225,9 @@ func (r *burstReader) Read(p []byte) (int, error) {
 		}
 		n, err := c.stream.Read(p)
 		if n > 0 {
+			if c.shortRead {
+				c.woken() // removes the deadline; the next settle handles the cause of any kick
+			}
 			c.burstAt = c.s.now()
 			c.lastRead.Store(c.burstAt)
 			return n, nil
@@ -243,15 +247,32 @@ func (c *Conn) kickLocked() {
 	}
 }
 
-// woken reports whether a read timeout was caused by kickLocked, and restores the read deadline
-// if so.
+// recordWait is how long calls that may run wait for the rest of a TLS record.
+const recordWait = time.Millisecond
+
+// limitRead interrupts the next read of a TLS connection after recordWait. Such a read may block although the socket
+// has input: the record may be incomplete, or have no application data.
+func (c *Conn) limitRead() {
+	if c.tls == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.mu.kicked {
+		c.mu.kicked, c.shortRead = true, true
+		c.nc.SetReadDeadline(time.Now().Add(recordWait))
+	}
+}
+
+// woken reports whether a read timeout was caused by kickLocked or limitRead, and restores the read
+// deadline if so.
 func (c *Conn) woken() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.mu.kicked {
 		return false
 	}
-	c.mu.kicked = false
+	c.mu.kicked, c.shortRead = false, false
 	if c.gotPreface {
 		c.nc.SetReadDeadline(time.Time{})
 	} else {
@@ -290,6 +311,7 @@ func (c *Conn) settle() error {
 		}
 		c.burstAt = c.s.now()
 		if c.readable() {
+			c.limitRead()
 			return nil // frames come before handlers
 		}
 	}
