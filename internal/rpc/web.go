@@ -132,7 +132,13 @@ func (w *webServer) routineH1() {
 
 // serveH1 calls Web for HTTP/1.1. Server.Close waits for the handler, which sees the TLS state.
 func (w *webServer) serveH1(rw http.ResponseWriter, r *http.Request) {
+	w.s.mu.Lock()
+	if w.s.mu.closed { // Close has closed the connection, and may have returned
+		w.s.mu.Unlock()
+		return
+	}
 	w.s.wg.Add(1)
+	w.s.mu.Unlock()
 	defer w.s.wg.Done()
 	if c, ok := r.Context().Value(h1Key{}).(*h1Conn); ok {
 		r.TLS = c.state
