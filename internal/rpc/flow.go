@@ -214,6 +214,8 @@ func (c *Conn) endLocked(call *Call, block []byte) {
 func (c *Conn) endedLocked(call *Call, done bool) {
 	o := &c.mu.out
 	switch {
+	case c.local != nil:
+		c.local.complete = true
 	case done:
 	case call.endBlock != nil:
 		c.headersLocked(call.id, call.endBlock, true)

@@ -17,11 +17,12 @@ import (
 
 // local replaces the socket of a Conn for one call from inside the process. No frames are written.
 // The send windows stay at zero, so replies remain in the call's queue until LocalCall.Recv reads
-// them. Conn.mu guards the field failure.
+// them. Conn.mu guards the fields failure and complete.
 type local struct {
 	remote, at net.Addr
 	moved      sync.Cond      // on Conn.mu: data was added or read, or the call has ended
 	failure    *status.Status // the status of a failed call
+	complete   bool           // the handler has ended the call, and all its replies were read
 	request    *Call          // the HTTP/2 request for which the call is made; nil for HTTP/1.1
 }
 
@@ -258,7 +259,7 @@ func (l *LocalCall) endLocked() error {
 	switch {
 	case l.c.local.failure != nil:
 		return l.c.local.failure.Err()
-	case l.call.code != codes.OK:
+	case !l.c.local.complete: // a cancellation drops replies, even if the handler has succeeded
 		return l.call.endErrLocked()
 	}
 	return io.EOF

@@ -251,3 +251,24 @@ func TestWeb_ResponseThatIsNotReadIsReset(t *testing.T) {
 		t.Fatalf("the write has returned %v, with %d connections", err, h.Stats().Connections)
 	}
 }
+
+func TestLocalCall_FailsIfACancellationDropsMessages(t *testing.T) {
+	h := start(t)
+	r := httptest.NewRequestWithContext(context.WithValue(t.Context(), serverKey{}, h.Server), http.MethodPost, "/", nil)
+	for read, want := range []error{status.Error(codes.Canceled, "context canceled"), io.EOF} {
+		l, err := Local(r, "/test.S/Echo", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		assert.NoError(t, l.Send([]byte("hello")))
+		l.CloseSend()
+		for range read {
+			_, err = l.Recv(upTo1MB)
+			assert.NoError(t, err)
+		}
+		l.Cancel()
+		_, err = l.Recv(upTo1MB)
+		assert.ErrorIs(t, err, want, "after %d replies", read)
+		l.Close()
+	}
+}
