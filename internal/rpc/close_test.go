@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 
@@ -18,11 +19,12 @@ func TestClose_NoWebHandlerStartsAfterIt(t *testing.T) {
 	}
 	// The goroutine of the request pauses between net/http and the engine.
 	read, closed, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	s.web.h1.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	answer := httptest.NewRecorder()
+	s.web.h1.Handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		defer close(done)
 		close(read)
 		<-closed
-		s.web.serveH1(w, r)
+		s.web.serveH1(answer, r)
 	})
 	h := &harness{Server: s}
 	l, err := net.Listen("tcp", member.FreeAddress(t))
@@ -38,5 +40,8 @@ func TestClose_NoWebHandlerStartsAfterIt(t *testing.T) {
 	<-done
 	if ran.Load() {
 		t.Error("the handler ran after Close had returned")
+	}
+	if answer.Code != http.StatusServiceUnavailable {
+		t.Errorf("the request got the status %d", answer.Code)
 	}
 }

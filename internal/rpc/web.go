@@ -133,8 +133,9 @@ func (w *webServer) routineH1() {
 // serveH1 calls Web for HTTP/1.1. Server.Close waits for the handler, which sees the TLS state.
 func (w *webServer) serveH1(rw http.ResponseWriter, r *http.Request) {
 	w.s.mu.Lock()
-	if w.s.mu.closed { // Close has closed the connection, and may have returned
+	if w.s.mu.closed { // Close may have returned, or may not have closed the connection yet
 		w.s.mu.Unlock()
+		http.Error(rw, ErrServerClosed.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	w.s.wg.Add(1)
