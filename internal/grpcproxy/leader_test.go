@@ -71,11 +71,25 @@ func ledCalls() map[string]ledCall {
 	return all
 }
 
-// between returns a rig with a proxy for these members.
+// between returns a rig with a proxy for these members. It blocks until the proxy can open a stream to each of them.
 func between(t *testing.T, members ...string) *rig {
 	r := to(t, members[0])
 	require.NoError(t, r.p.SetEndpoints(members))
+	for _, want := range members {
+		for r.reach(func(member string) bool { return member == want }) != want {
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
 	return r
+}
+
+// reach opens and cancels a stream of the proxy, and returns the address of its member.
+func (r *rig) reach(preferred func(member string) bool) string {
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	_, member, err := r.p.openPreferring(ctx, unary, healthPath, preferred, grpc.WaitForReady(true))
+	require.NoError(r.t, err)
+	return member
 }
 
 func TestRequireLeader_GoesOnAtAMemberThatHasOne(t *testing.T) {
