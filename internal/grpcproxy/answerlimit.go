@@ -46,7 +46,8 @@ func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options .
 // openPreferring opens a stream, and returns it with the address of its member. It tries to reach a preferred member, with
 // up to two extra attempts for each other endpoint.
 func (p *Proxy) openPreferring(ctx context.Context, desc *grpc.StreamDesc, path string, preferred func(member string) bool, options ...grpc.CallOption) (grpc.ClientStream, string, error) {
-	// The balancer is round-robin, but concurrent calls also advance it, so allow extra attempts.
+	ctx = withOwnTurn(ctx)
+	// The set of connected members may change between two attempts, so allow extra ones.
 	for left := 2 * (len(p.endpoints()) - 1); ; left-- {
 		attempt, cancel := context.WithCancel(ctx)
 		up, err := p.conn.NewStream(attempt, desc, path, options...)

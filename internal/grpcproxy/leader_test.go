@@ -126,6 +126,40 @@ func TestRequireLeader_ConcurrentCallsReachTheNextMember(t *testing.T) {
 	callers.Wait()
 }
 
+// Between two attempts of a large call, another call takes the turn of the member with a leader.
+func TestRequireLeader_LargeCallsReachTheNextMember(t *testing.T) {
+	t.Parallel()
+	var refusals atomic.Int64
+	var proxy atomic.Pointer[grpc.ClientConn]
+	leaderless := fakeMember(t, func(s grpc.ServerStream) error {
+		if path, _ := grpc.MethodFromServerStream(s); path == putPath {
+			refusals.Add(1)
+			_ = proxy.Load().Invoke(s.Context(), "/etcdserverpb.Maintenance/Status", &pb.StatusRequest{}, &pb.StatusResponse{})
+		}
+		return status.Error(errs.Status(errs.NoLeader))
+	})
+	r := between(t, startMember(t), leaderless)
+	proxy.Store(r.conn)
+	put := ledUnary(putPath, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)})
+	for refusals.Load() < 3 {
+		require.NoError(t, put(r.ctx, r.conn))
+	}
+}
+
+func TestOpenPreferring_ReachesItsMemberBetweenOtherCalls(t *testing.T) {
+	t.Parallel()
+	a, b := fakeMember(t, hangs), fakeMember(t, hangs)
+	r := between(t, a, b)
+	for range 2 {
+		require.Equal(t, b, r.reach(func(member string) bool {
+			if member != b {
+				r.reach(func(string) bool { return true }) // takes the turn of b
+			}
+			return member == b
+		}))
+	}
+}
+
 func TestRequireLeader_WatchesPassAMemberThatStops(t *testing.T) {
 	t.Parallel()
 	var refusals atomic.Int64

@@ -253,7 +253,7 @@ func (p *Proxy) forward(ctx context.Context, md metadata.MD, path string, reques
 // the next member gets it. That is limited to methods that such a member refuses before they have any effect.
 func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, request raw) (answer raw, err error) {
 	if p.seeksLeader(0) && (quick[path] || path == authenticatePath) {
-		led := requireLeader(ctx)
+		led := withOwnTurn(requireLeader(ctx))
 		for refused := 0; p.seeksLeader(refused); refused++ {
 			if answer, err = invoke(led, path, request); !isNoLeader(err) {
 				return answer, err

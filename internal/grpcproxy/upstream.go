@@ -100,7 +100,7 @@ func dial(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, 
 	}
 	options := []grpc.DialOption{
 		grpc.WithResolvers(r),
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"round_robin":{}}]}`),
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),
 		grpc.WithTransportCredentials(creds),
 		grpc.WithNoProxy(),
 		grpc.WithIdleTimeout(0),
