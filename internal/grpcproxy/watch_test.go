@@ -119,6 +119,18 @@ func TestWatch_APastStartJoinsTheSharedWatch(t *testing.T) {
 	require.Equal(t, int64(6), end.CompactRevision)
 }
 
+// The shared watch has delivered the event at the start revision, so the new watcher must not join it yet.
+func TestWatch_AStartAtTheLastSharedEventGetsIt(t *testing.T) {
+	r := newRig(t)
+	c := r.client(r.proxy)
+	live, late := r.watch(""), r.watch("")
+	live.create(watchOf("k"))
+	r.put(c, live, "k", 1) // revision 2
+	late.create(&etcdserverpb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2})
+	r.put(c, live, "k", 1)
+	require.Equal(t, int64(2), late.next().Events[0].Kv.ModRevision)
+}
+
 func TestWatch_AnswersRequestsAsAMemberDoes(t *testing.T) {
 	r := newRig(t)
 	s := r.watch("")
