@@ -1,6 +1,7 @@
 package store
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,9 +63,28 @@ func (s *scheduler) allowed() bool {
 func (s *scheduler) grant() {
 	s.granting.Lock()
 	defer s.granting.Unlock()
-	for s.allowed() && s.db.Schedule(s) {
+	for s.allowed() && s.schedule() {
 		s.running.Add(1)
 	}
+}
+
+// cancelledPick begins the message with which the engine panics in schedule.
+const cancelledPick = "did not find manual compaction"
+
+// schedule begins the next compaction, and reports whether there was one.
+//
+// If a manual compaction is cancelled while it waits, Pebble v2.1.7 keeps it as its next pick, and Schedule panics.
+// Schedule has then dropped that pick, changed nothing else, and released its locks. So it can be called again.
+func (s *scheduler) schedule() (begun bool) {
+	defer func() {
+		p := recover()
+		if err, ok := p.(error); ok && strings.HasPrefix(err.Error(), cancelledPick) {
+			begun = s.schedule()
+		} else if p != nil {
+			panic(p)
+		}
+	}()
+	return s.db.Schedule(s)
 }
 
 // Register implements pebble.CompactionScheduler.
