@@ -44,7 +44,6 @@ var plain = []struct {
 }
 
 var (
-	// descSize and descFiles are left out if the size of the store cannot be read.
 	descSize    = gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the database in bytes: of its files, or of what is in use if that is more, since files are compressed.")
 	descFiles   = gauge("etcd_mvcc_db_files_size_in_bytes", "Bytes of the files of the store.")
 	descAlarm   = prometheus.NewDesc("etcd_debugging_server_alarms", "1 for each raised alarm, by member and type.", []string{"server_id", "alarm_type"}, nil)
