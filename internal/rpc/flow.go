@@ -259,6 +259,9 @@ func (c *Conn) resetFrameLocked(id uint32, code http2.ErrCode) {
 	}
 	c.mu.out.out = appendRST(c.mu.out.out, id, code)
 	c.mu.in.noteReset(id)
+	if code == http2.ErrCodeNo { // the answer has preceded the end of the request
+		c.mu.in.late = min(c.mu.in.late+c.s.limits.StreamWindow/maxFrame+1, maxAnswers)
+	}
 }
 
 // windowLocked processes a WINDOW_UPDATE for the connection.
@@ -283,6 +286,7 @@ type inbound struct {
 
 	resets [64]uint32 // the last streams that were reset: late frames for them are not an error
 	nreset int
+	late   int // DATA frames for closed streams that need no token: a stream window for each early answer
 }
 
 func (in *inbound) noteReset(id uint32) {

@@ -27,9 +27,10 @@ type Limits struct {
 	// WINDOW_UPDATE, empty DATA, CONTINUATION, unknown types, frames for closed streams, and
 	// rapid resets of inline calls before their request. Each
 	// takes a token from a bucket of ControlBurst that gains ControlRate per second. Every
-	// handled call or stream message returns two, and sent DATA allows some PING and
-	// WINDOW_UPDATE frames for free, so only a flood empties the bucket. The connection then ends
-	// with ENHANCE_YOUR_CALM. The defaults are 10,000 and 1,000.
+	// handled call or stream message returns two. Sent DATA allows some PING and WINDOW_UPDATE
+	// frames for free, and an answer before the end of its request allows some DATA frames. So only
+	// a flood empties the bucket. The connection then ends with ENHANCE_YOUR_CALM. The defaults are
+	// 10,000 and 1,000.
 	ControlBurst, ControlRate int
 	// ResetBurst and ResetRate limit streams that the client cancels within youngCall of their
 	// beginning, before any message (rapid reset). Only methods with a StreamHandler count, because their
@@ -94,7 +95,7 @@ const (
 	quietBuffer   = 4 << 10   // the buffers of an idle connection may have this size
 	defaultWindow = 65535     // of HTTP/2, before SETTINGS and WINDOW_UPDATE
 	maxWindow     = math.MaxInt32
-	maxAnswers    = 100000    // control frames that a client may send for received DATA without a token
+	maxAnswers    = 100000    // bounds each allowance of frames without a token: outbox.answers, inbound.late
 	mostStreams   = 1 << 20   // open streams of a connection, whatever MaxStreams is
 	mostHeaders   = 128 << 20 // bytes in the headers of a connection's open calls
 )

@@ -279,15 +279,9 @@ func (c *Conn) onData(f *http2.DataFrame) error {
 	call := c.mu.calls[f.StreamID]
 	if call == nil || call.remoteEnded {
 		c.creditLocked(n)
-		known := call == nil && in.wasReset(f.StreamID)
+		err := c.lateDataLocked(f.StreamID, call)
 		c.mu.Unlock()
-		switch {
-		case f.StreamID > c.maxID:
-			return http2.ConnectionError(http2.ErrCodeProtocol)
-		case known:
-			return c.flood() // sent before the client received the reset
-		}
-		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeStreamClosed}
+		return err
 	}
 	call.recvWindow -= n
 	if call.recvWindow < 0 {
@@ -329,6 +323,27 @@ func (c *Conn) onData(f *http2.DataFrame) error {
 		c.unaryData(call, data, end, room)
 	default:
 		c.streamData(call, data, end)
+	}
+	return nil
+}
+
+// lateDataLocked handles DATA for a stream that accepts no more. call is nil if the stream is closed. The client
+// may have sent the frame before it received a reset.
+func (c *Conn) lateDataLocked(id uint32, call *Call) error {
+	switch {
+	case id > c.maxID:
+		return http2.ConnectionError(http2.ErrCodeProtocol)
+	case call != nil:
+		return http2.StreamError{StreamID: id, Code: http2.ErrCodeStreamClosed}
+	}
+	in := &c.mu.in
+	if in.late > 0 {
+		in.late--
+	} else if err := c.flood(); err != nil {
+		return err
+	}
+	if !in.wasReset(id) {
+		c.resetFrameLocked(id, http2.ErrCodeStreamClosed)
 	}
 	return nil
 }
