@@ -82,7 +82,11 @@ func (c *Conn) goAway(code http2.ErrCode, debug string) {
 	if c.mu.dead {
 		return
 	}
-	c.mu.out.out = appendGoAway(c.mu.out.out, c.maxID, code, debug)
+	last := c.maxID
+	if c.mu.drainPhase == drainDone {
+		last = c.mu.lastOK // RFC 9113, 6.8: the ID must not rise
+	}
+	c.mu.out.out = appendGoAway(c.mu.out.out, last, code, debug)
 	c.mu.closing = true
 	if c.mu.err == nil {
 		c.mu.err = fmt.Errorf("rpc: connection ended with %v", code)

@@ -130,7 +130,7 @@ func (c *Conn) drain() {
 }
 
 func (c *Conn) drainLocked() {
-	if c.mu.dead || c.mu.drainPhase != drainNo {
+	if c.mu.dead || c.mu.closing || c.mu.drainPhase != drainNo {
 		return
 	}
 	c.mu.drainPhase = drainAsked
