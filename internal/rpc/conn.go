@@ -70,7 +70,7 @@ type Conn struct {
 		batch   *Batch
 
 		drainPhase drainPhase
-		lastID     uint32 // maxID, for other goroutines
+		lastID     uint32 // the last stream that was opened as a call, or answered by refuse
 		drainAt    int64  // when to stop waiting for the answer to the drain PING
 		lastOK     uint32 // after the second GOAWAY: the last stream that is served
 

@@ -80,7 +80,6 @@ func (c *Conn) onRequest(fresh *Call, h *headers) error {
 		c.mu.Unlock()
 		return c.flood()
 	}
-	c.mu.lastID = id
 	c.mu.Unlock()
 	if h.tooBig {
 		return c.refuse(id, end, 431, "", status.Newf(codes.ResourceExhausted, "header list larger than %d bytes", c.s.limits.HeaderListBytes))
@@ -105,9 +104,10 @@ func (c *Conn) onRequest(fresh *Call, h *headers) error {
 		if c.s.web == nil || c.protocols&Web == 0 || c.protocols&GRPC != 0 && strings.HasPrefix(h.contentType, plainContentType) {
 			return c.refuse(id, end, 415, "", status.Newf(codes.Internal, "invalid gRPC request content-type %q", h.contentType))
 		}
-		c.open(call)
-		c.served()
-		c.s.web.serveH2(call)
+		if c.open(call) {
+			c.served()
+			c.s.web.serveH2(call)
+		}
 		return nil
 	}
 	if h.method != "POST" {
@@ -130,7 +130,9 @@ func (c *Conn) onRequest(fresh *Call, h *headers) error {
 			Field{"grpc-accept-encoding", "gzip,identity"})
 	}
 	call.m = m
-	c.open(call)
+	if !c.open(call) {
+		return nil
+	}
 	if m.Stream != nil {
 		c.startStream(call)
 	} else if end {
@@ -139,9 +141,15 @@ func (c *Conn) onRequest(fresh *Call, h *headers) error {
 	return nil
 }
 
-// open adds a call to the connection.
-func (c *Conn) open(call *Call) {
+// open adds a call to the connection. It returns false if the timer has sent the last GOAWAY of a drain since
+// onRequest checked for it.
+func (c *Conn) open(call *Call) bool {
 	c.mu.Lock()
+	if c.ignoredLocked(call.id) {
+		c.mu.Unlock()
+		return false
+	}
+	c.mu.lastID = call.id
 	call.sendWindow = c.mu.out.streamWindow
 	c.mu.calls[call.id] = call
 	c.mu.headers += call.headerBytes()
@@ -151,6 +159,7 @@ func (c *Conn) open(call *Call) {
 	}
 	c.scheduleLocked(call)
 	c.mu.Unlock()
+	return true
 }
 
 // ignoredLocked reports whether a stream began after the last GOAWAY. The client knows that such a stream is not served.
@@ -211,6 +220,7 @@ func (c *Conn) refuse(id uint32, end bool, httpStatus int, contentType string, s
 	block = appendIndexedField(block, staticContentTyp, contentType)
 	block = appendFields(appendStatus(block, st), extra)
 	c.mu.Lock()
+	c.mu.lastID = id
 	c.headersLocked(id, block, true)
 	if !end {
 		c.resetFrameLocked(id, http2.ErrCodeNo)
