@@ -362,10 +362,10 @@ func (c *Conn) finish(err error) {
 			c.room.Wait()
 		}
 	}
-	linger := c.mu.closing && !c.mu.dead
+	linger, drained := c.mu.closing && !c.mu.dead, c.mu.err == errDrained
 	c.mu.Unlock()
 	if linger {
-		c.linger()
+		c.linger(drained)
 	}
 	c.mu.Lock()
 	c.dieLocked(err)
@@ -381,8 +381,11 @@ const (
 	lingerBytes = 4 << 20
 )
 
-func (c *Conn) linger() {
-	deadline := time.Now().Add(lingerTime)
+// linger discards input before the socket is closed. After a drain it continues, for up to WriteStall, while the kernel
+// still has output for the client. On a slow link, the last replies need longer than lingerTime.
+func (c *Conn) linger(drained bool) {
+	began := time.Now()
+	deadline := began.Add(lingerTime)
 	c.nc.SetDeadline(deadline)
 	if w, ok := c.nc.(interface{ CloseWrite() error }); ok {
 		w.CloseWrite()
@@ -391,13 +394,18 @@ func (c *Conn) linger() {
 	for total := 0; total < lingerBytes; {
 		n, err := c.nc.Read(buf)
 		total += n
-		if err != nil {
-			// A kick may have changed the deadline.
-			if errors.Is(err, os.ErrDeadlineExceeded) && time.Now().Before(deadline) {
-				c.nc.SetDeadline(deadline)
-				continue
-			}
+		if err == nil {
+			continue
+		}
+		switch now := time.Now(); {
+		case !errors.Is(err, os.ErrDeadlineExceeded):
+			return
+		case now.Before(deadline): // a kick has changed the deadline
+		case drained && now.Sub(began) < c.s.limits.WriteStall && c.undelivered():
+			deadline = now.Add(lingerTime)
+		default:
 			return
 		}
+		c.nc.SetDeadline(deadline)
 	}
 }

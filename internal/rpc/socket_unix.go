@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// readable reports, without blocking, whether the socket has input.
-func (c *Conn) readable() bool {
+// rawConn returns the socket below the connection, or nil if it is not accessible.
+func (c *Conn) rawConn() syscall.RawConn {
 	nc := c.nc
 	if t, ok := nc.(*tls.Conn); ok {
 		nc = t.NetConn()
@@ -18,10 +18,19 @@ func (c *Conn) readable() bool {
 	}
 	sc, ok := nc.(syscall.Conn)
 	if !ok {
-		return false
+		return nil
 	}
 	rc, err := sc.SyscallConn()
 	if err != nil {
+		return nil
+	}
+	return rc
+}
+
+// readable reports, without blocking, whether the socket has input.
+func (c *Conn) readable() bool {
+	rc := c.rawConn()
+	if rc == nil {
 		return false
 	}
 	var n int
