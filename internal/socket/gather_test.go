@@ -119,3 +119,24 @@ func TestGather_RefusesOtherConnections(t *testing.T) {
 		require.False(t, ok, name)
 	}
 }
+
+// watched records the write deadline of a connection. Gather refuses it.
+type watched struct {
+	net.Conn
+	deadline time.Time
+}
+
+func (w *watched) SetWriteDeadline(t time.Time) error {
+	w.deadline = t
+	return w.Conn.SetWriteDeadline(t)
+}
+
+// An expired deadline would fail the answer of crypto/tls to a key update, and all writes after it.
+func TestPatient_LeavesNoDeadlineWithoutGather(t *testing.T) {
+	a, b := pair(t)
+	below := &watched{Conn: a}
+	server, _ := secured(t, below, b)
+	_, err := Patient(server, time.Minute).Write([]byte("x"))
+	require.NoError(t, err)
+	require.Zero(t, below.deadline)
+}

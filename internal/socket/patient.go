@@ -67,6 +67,7 @@ type recordWriter struct {
 
 // Write implements io.Writer.
 func (w recordWriter) Write(b []byte) (written int, err error) {
+	defer w.conn.SetWriteDeadline(time.Time{}) // see retrier.Write
 	for record := range slices.Chunk(b, recordBytes) {
 		if err := w.conn.SetWriteDeadline(time.Now().Add(w.stall)); err != nil {
 			return written, err
