@@ -22,21 +22,21 @@ type pair struct {
 	signer  key          // verifies the signatures of private
 }
 
-// load reads the configured files at the start. An error names the option and the file.
-func (c *Config) load() (contents, error) {
+// load parses the configured files at the start. An error names the option and the file.
+func (c *Config) load(files reading) (contents, error) {
 	start := contents{
 		pair:   pair{public: slices.Repeat([]publicFile{{cut: true}}, len(c.PublicKeys))}, // at the start, each file may be cut
 		others: make([]key, len(c.OtherSecrets)),
 	}
-	loaded, failures := c.reload(start)
+	loaded, failures := c.reload(files, start)
 	if len(failures) > 0 {
 		return contents{}, failures[0]
 	}
 	return loaded, nil
 }
 
-// reload reads the configured files. If a file cannot be used, its content stays as before, and failures has the reason.
-func (c *Config) reload(before contents) (now contents, failures []error) {
+// reload parses the configured files. If a file cannot be used, its content stays as before, and failures has the reason.
+func (c *Config) reload(files reading, before contents) (now contents, failures []error) {
 	usable := func(err error) bool {
 		if err != nil {
 			failures = append(failures, err)
@@ -46,23 +46,23 @@ func (c *Config) reload(before contents) (now contents, failures []error) {
 	now = before
 	now.pair.public, now.others = slices.Clone(before.pair.public), slices.Clone(before.others)
 	for i, path := range c.PublicKeys {
-		if file, err := c.reloadPublic(path, before.pair.public[i]); usable(err) {
+		if file, err := c.reloadPublic(files, path, before.pair.public[i]); usable(err) {
 			now.pair.public[i] = file
 		}
 	}
-	if signer, private, err := c.loadSigner(); usable(err) {
+	if signer, private, err := c.loadSigner(files); usable(err) {
 		now.pair.signer, now.pair.private = signer, private
 	}
 	if !usable(c.checkPair(now.pair)) {
 		now.pair = before.pair
 	}
 	for i, path := range c.OtherSecrets {
-		if secret, err := c.loadSecret("other-secret", path); usable(err) {
+		if secret, err := c.loadSecret(files, "other-secret", path); usable(err) {
 			now.others[i] = secretKey(secret, c.SignMethod)
 		}
 	}
 	if c.KeySet != "" {
-		if keys, ignored, err := c.loadKeySet(); usable(err) {
+		if keys, ignored, err := c.loadKeySet(files); usable(err) {
 			now.listed, now.ignored = keys, ignored
 		}
 	}
@@ -74,22 +74,22 @@ func (c *Config) reload(before contents) (now contents, failures []error) {
 
 // reloadPublic is like loadPublic, but refuses an incomplete PEM block, because the file may be half-written. If the file
 // had such a block before, it is accepted, so that a key can be removed from it.
-func (c *Config) reloadPublic(path string, before publicFile) (publicFile, error) {
-	file, err := c.loadPublic(path)
+func (c *Config) reloadPublic(files reading, path string, before publicFile) (publicFile, error) {
+	file, err := c.loadPublic(files, path)
 	if err == nil && file.cut && !before.cut {
 		err = c.failure("pub-key", path)(errors.New("it is damaged: a PEM block in it is incomplete"))
 	}
 	return file, err
 }
 
-// loadSigner reads the private key or the secret, if one is configured.
-func (c *Config) loadSigner() (signer key, private any, err error) {
+// loadSigner parses the private key or the secret, if one is configured.
+func (c *Config) loadSigner(files reading) (signer key, private any, err error) {
 	switch {
 	case c.sharesSecret():
-		secret, err := c.loadSecret("priv-key", c.PrivateKey)
+		secret, err := c.loadSecret(files, "priv-key", c.PrivateKey)
 		return secretKey(secret, c.SignMethod), secret, err
 	case c.PrivateKey != "":
-		return c.loadPrivate()
+		return c.loadPrivate(files)
 	}
 	return key{}, nil, nil
 }

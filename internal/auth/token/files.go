@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -19,9 +20,9 @@ import (
 // leastSecret is the minimal size of a secret, in bytes.
 const leastSecret = 16
 
-func (c *Config) loadSecret(option, path string) ([]byte, error) {
+func (c *Config) loadSecret(files reading, option, path string) ([]byte, error) {
 	fail := c.failure(option, path)
-	secret, err := readFile(path)
+	secret, err := files.get(path)
 	switch {
 	case err != nil:
 		return nil, fail(err)
@@ -71,11 +72,11 @@ type publicFile struct {
 	unused bool // the certificates after the first one are not its chain of issuers
 }
 
-// loadPublic reads a PEM file with public keys and certificates. Only the key of the first certificate counts,
+// loadPublic parses a PEM file with public keys and certificates. Only the key of the first certificate counts,
 // because the others are usually its issuers.
-func (c *Config) loadPublic(path string) (file publicFile, err error) {
+func (c *Config) loadPublic(files reading, path string) (file publicFile, err error) {
 	fail := c.failure("pub-key", path)
-	data, err := readFile(path)
+	data, err := files.get(path)
 	if err != nil {
 		return file, fail(err)
 	}
@@ -138,10 +139,10 @@ func parsePublic(block *pem.Block) (any, error) {
 	return nil, fmt.Errorf("it holds a %s, not a public key", block.Type)
 }
 
-// loadPrivate reads the private key and derives the public one.
-func (c *Config) loadPrivate() (k key, private crypto.Signer, err error) {
+// loadPrivate parses the private key and derives the public one.
+func (c *Config) loadPrivate(files reading) (k key, private crypto.Signer, err error) {
 	fail := c.failure("priv-key", c.PrivateKey)
-	data, err := readFile(c.PrivateKey)
+	data, err := files.get(c.PrivateKey)
 	if err != nil {
 		return k, nil, fail(err)
 	}
@@ -199,10 +200,10 @@ func parseDER(der []byte) any {
 	return nil
 }
 
-// loadKeySet reads the JSON file with public keys.
-func (c *Config) loadKeySet() (keys []key, ignored []string, err error) {
+// loadKeySet parses the JSON file with public keys.
+func (c *Config) loadKeySet(files reading) (keys []key, ignored []string, err error) {
 	fail := c.failure("jwks", c.KeySet)
-	data, err := readFile(c.KeySet)
+	data, err := files.get(c.KeySet)
 	if err != nil {
 		return nil, nil, fail(err)
 	}
@@ -242,12 +243,33 @@ func (c *Config) paths() []string {
 	return all
 }
 
-// look returns a digest of the files, to detect changes. The digest also covers whether each
-// file can be read.
-func (c *Config) look() [32]byte {
-	h := sha256.New()
+// reading has the result of reading each configured file once, by its path. The digest and the keys come from the
+// same reading, because a file may change between two readings.
+type reading map[string]fileData
+
+type fileData struct {
+	data []byte
+	err  error
+}
+
+// read reads all configured files.
+func (c *Config) read() reading {
+	files := reading{}
 	for _, path := range c.paths() {
 		data, err := readFile(path)
+		files[path] = fileData{data, err}
+	}
+	return files
+}
+
+// get returns the content of a configured file, or the error of its reading.
+func (r reading) get(path string) ([]byte, error) { return r[path].data, r[path].err }
+
+// digest returns a digest of the files, to detect changes. It also covers whether each file could be read.
+func (r reading) digest() [32]byte {
+	h := sha256.New()
+	for _, path := range slices.Sorted(maps.Keys(r)) {
+		data, err := r.get(path)
 		fmt.Fprintf(h, "%d %t ", len(data), err == nil)
 		h.Write(data)
 	}

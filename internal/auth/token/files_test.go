@@ -13,13 +13,13 @@ func TestReload_RefusesACutBundle(t *testing.T) {
 	first, second := pkix1(newEd(t)), pkix1(newEd(t))
 	path := writeFile(t, "pub", slices.Concat(first, second, []byte("# -----BEGIN PUBLIC KEY-----\n")))
 	config := must(Parse("jwt,sign-method=EdDSA,pub-key=" + path))
-	whole := must(config.load())
+	whole := must(config.load(config.read()))
 	for _, n := range []int{3, 15, 50, len(second) - 3} {
 		writeFile(t, path, slices.Concat(first, second[:n]))
-		now, failures := config.reload(whole)
+		now, failures := config.reload(config.read(), whole)
 		require.ErrorContains(t, errors.Join(failures...), path+": it is damaged")
 		require.Len(t, now.keySet().keys, 2)
-		now, failures = config.reload(must(config.load()))
+		now, failures = config.reload(config.read(), must(config.load(config.read())))
 		require.Empty(t, failures, "the file was cut at the start")
 		require.Len(t, now.keySet().keys, 1)
 	}
@@ -31,17 +31,17 @@ func TestLoad_IgnoresByteOrderMarks(t *testing.T) {
 	private := writeFile(t, "key", slices.Concat(bom, pkcs8(signer)))
 	set := writeFile(t, "jwks", slices.Concat(bom, jwksOf(jwkOf(newEd(t).Public(), nil))))
 	config := must(Parse("jwt,sign-method=EdDSA,pub-key=" + public + ",priv-key=" + private + ",jwks=" + set))
-	loaded, err := config.load()
+	loaded, err := config.load(config.read())
 	require.NoError(t, err)
 	require.Len(t, loaded.keySet().keys, 3)
 	config = must(Parse("jwt,sign-method=HS256,priv-key=" + writeFile(t, "secret", slices.Concat(bom, pkix1(signer)))))
-	_, err = config.load()
+	_, err = config.load(config.read())
 	require.ErrorContains(t, err, "it holds a PUBLIC KEY")
 }
 
 func TestLoad_ReadsPublicKeysAfterACertificate(t *testing.T) {
 	path := writeFile(t, "pub", slices.Concat(certificate(newEd(t)), certificate(newEd(t)), pkcs8(newEd(t)), pkix1(newEd(t))))
 	p, _, logs := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+path)
-	require.Len(t, must(p.config.load()).keySet().keys, 2)
+	require.Len(t, must(p.config.load(p.config.read())).keySet().keys, 2)
 	require.Equal(t, 1, logs.FilterMessageSnippet("ignoring certificates after the first one").Len())
 }

@@ -50,11 +50,12 @@ func (p *signed) reportStall(check func()) {
 func (p *signed) look() {
 	p.follow.Lock()
 	defer p.follow.Unlock()
-	seen := p.config.look()
+	files := p.config.read()
+	seen := files.digest()
 	if seen == p.follow.seen { // the files have not changed
 		return
 	}
-	now, failures := p.config.reload(p.follow.contents)
+	now, failures := p.config.reload(files, p.follow.contents)
 	p.follow.contents = now
 	if len(failures) == 0 {
 		p.follow.seen, p.follow.complaint = seen, ""

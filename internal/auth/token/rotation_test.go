@@ -3,6 +3,7 @@ package token
 import (
 	"os"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -148,4 +149,29 @@ func TestRead_UsesKeysThatAreLoadedDuringTheVerification(t *testing.T) {
 		_, err := p.Read(text)
 		require.ErrorIs(t, err, want)
 	}
+}
+
+// A file has another key for a moment, while the member loads the files. That key must not stay.
+func TestKeys_FollowAFileThatIsRestoredAfterAReload(t *testing.T) {
+	lasting, passing := newEd(t), newEd(t)
+	first, second := writeFile(t, "first", pkix1(newEd(t))), writeFile(t, "second", pkix1(lasting))
+	p, _, _ := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+first+",pub-key="+second)
+	p.Close() // only the test reloads the keys
+
+	// The method is looked up when the first file is parsed.
+	replace := sync.OnceFunc(func() { writeFile(t, second, pkix1(passing)) })
+	jwt.RegisterSigningMethod(t.Name(), func() jwt.SigningMethod { replace(); return jwt.SigningMethodEdDSA })
+	p.config.SignMethod = t.Name()
+	writeFile(t, first, pkix1(newEd(t)))
+	p.look()
+	writeFile(t, second, pkix1(lasting))
+	p.look()
+	require.False(t, accepts(t, p, passing))
+	require.True(t, accepts(t, p, lasting))
+}
+
+// accepts reports whether p accepts a token that was signed with an Ed25519 key.
+func accepts(t *testing.T, p *signed, key any) bool {
+	_, err := p.Read(forge(t, jwt.SigningMethodEdDSA, key, nil, claimed{"username": "a", "exp": 1_900_000_000}))
+	return err == nil
 }

@@ -35,8 +35,9 @@ type signed struct {
 
 func newSigned(o Options) (*signed, error) {
 	p := &signed{config: o.Config, cluster: o.ClusterID, now: o.Now, logger: o.Logger, stop: make(chan struct{})}
-	p.follow.seen = p.config.look()
-	loaded, err := p.config.load()
+	files := p.config.read()
+	p.follow.seen = files.digest()
+	loaded, err := p.config.load(files)
 	if err != nil {
 		return nil, p.config.named(err)
 	}
