@@ -67,9 +67,27 @@ func (c *Config) reload(files reading, before contents) (now contents, failures 
 		}
 	}
 	if n := len(now.pair.keys()) + len(now.listed); n > maxKeys {
-		return before, append(failures, fmt.Errorf("there are %d keys in %s, and %d at most", n, strings.Join(c.paths(), ", "), maxKeys))
+		return c.withinLimit(now, before), append(failures, fmt.Errorf("there are %d keys in %s, and %d at most", n, strings.Join(c.paths(), ", "), maxKeys))
 	}
 	return now, failures
+}
+
+// withinLimit returns now with at most maxKeys keys. As far as needed, files that have gained keys get their previous
+// content: first the JSON file, then the files of public keys from the last one on.
+func (c *Config) withinLimit(now, before contents) contents {
+	room := maxKeys - min(len(now.listed), len(before.listed))
+	for i, previous := range slices.Backward(before.pair.public) {
+		if len(now.pair.keys()) > room && len(now.pair.public[i].keys) > len(previous.keys) {
+			now.pair.public[i] = previous
+		}
+	}
+	if c.checkPair(now.pair) != nil {
+		now.pair = before.pair
+	}
+	if len(now.pair.keys())+len(now.listed) > maxKeys {
+		now.listed, now.ignored = before.listed, before.ignored
+	}
+	return now
 }
 
 // reloadPublic is like loadPublic, but refuses an incomplete PEM block, because the file may be half-written. If the file

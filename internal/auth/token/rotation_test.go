@@ -1,6 +1,7 @@
 package token
 
 import (
+	"crypto/ed25519"
 	"os"
 	"slices"
 	"sync"
@@ -174,4 +175,55 @@ func TestKeys_FollowAFileThatIsRestoredAfterAReload(t *testing.T) {
 func accepts(t *testing.T, p *signed, key any) bool {
 	_, err := p.Read(forge(t, jwt.SigningMethodEdDSA, key, nil, claimed{"username": "a", "exp": 1_900_000_000}))
 	return err == nil
+}
+
+// One file gains more keys than there is room for. That must not prevent the removal of a key from another file.
+func TestKeys_AreRemovedBesideAFileWithTooManyKeys(t *testing.T) {
+	content := func(option string, keys ...ed25519.PrivateKey) (data []byte) {
+		var entries []claimed
+		for _, k := range keys {
+			data, entries = append(data, pkix1(k)...), append(entries, jwkOf(k.Public(), nil))
+		}
+		if option == "jwks" {
+			return jwksOf(entries...)
+		}
+		return data
+	}
+	stolen, next, kept := newEd(t), newEd(t), newEd(t)
+	var many []ed25519.PrivateKey
+	for range maxKeys {
+		many = append(many, newEd(t))
+	}
+	for _, options := range [][2]string{{"pub-key", "jwks"}, {"jwks", "pub-key"}, {"pub-key", "pub-key"}} {
+		shrinks, grows := options[0], options[1]
+		small, large := writeFile(t, "small", content(shrinks, stolen, next)), writeFile(t, "large", content(grows, kept))
+		p, _, logs := startSigned(t, "jwt,sign-method=EdDSA,"+shrinks+"="+small+","+grows+"="+large)
+		writeFile(t, large, content(grows, many...))
+		writeFile(t, small, content(shrinks, next))
+		p.look()
+		require.False(t, accepts(t, p, stolen), options)
+		require.True(t, accepts(t, p, next), options)
+		require.True(t, accepts(t, p, kept), options)
+		require.Len(t, p.set.Load().keys, 2, options)
+		require.NotZero(t, logs.FilterMessageSnippet("failed to load changed token keys").Len(), options)
+	}
+}
+
+// The public key of a new signer is in a file that has no room, so the previous pair stays.
+func TestKeys_KeepTheSignerIfTheNewPublicKeyHasNoRoom(t *testing.T) {
+	old, next := newEd(t), newEd(t)
+	var entries []claimed
+	for range maxKeys - 1 {
+		entries = append(entries, jwkOf(newEd(t).Public(), nil))
+	}
+	private, public := keyFiles(t, old)
+	p, _, _ := startSigned(t, "jwt,sign-method=EdDSA,priv-key="+private+",pub-key="+public+",jwks="+writeFile(t, "jwks", jwksOf(entries...)))
+	p.Close() // only the test reloads the keys
+	writeFile(t, public, slices.Concat(pkix1(next), pkix1(old)))
+	writeFile(t, private, pkcs8(next))
+	p.look()
+	require.Len(t, p.set.Load().keys, maxKeys)
+	require.False(t, accepts(t, p, next))
+	_, err := p.Read(must(p.Issue(alice)))
+	require.NoError(t, err)
 }
