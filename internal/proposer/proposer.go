@@ -54,8 +54,12 @@ func FirstRequestID(memberID uint64) uint64 {
 // NewID returns a new request ID.
 func (p *Proposer) NewID() uint64 { return p.nextID.Add(1) }
 
-// Propose proposes r on behalf of the given user, and returns the result once r is applied.
+// Propose proposes r on behalf of the given user, and returns the result once r is applied. If ctx has
+// already ended, it proposes nothing.
 func (p *Proposer) Propose(ctx context.Context, by auth.Subject, r *etcdserverpb.InternalRaftRequest) (*machine.Result, error) {
+	if err := context.Cause(ctx); err != nil {
+		return nil, err
+	}
 	r.Header = &etcdserverpb.RequestHeader{ID: p.NewID(), Username: by.User, AuthRevision: by.Revision}
 	data, err := r.MarshalVT()
 	if err != nil {

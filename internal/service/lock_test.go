@@ -117,3 +117,19 @@ func TestClose_WaitsForCleanUpOfLocks(t *testing.T) {
 		<-waited
 	})
 }
+
+// A call with a token waits for a barrier while authentication is disabled, and is cancelled meanwhile.
+func TestLock_GrantsNoLeaseAfterItsEnd(t *testing.T) {
+	f := newForgetful(t)
+	f.alone.Store(true)
+	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(t.Context(), "token", "t"))
+	defer cancel()
+	answer := make(chan error, 1)
+	go func() {
+		answer <- f.conn.Invoke(ctx, "/v3lockpb.Lock/Lock", &lockpb.LockRequest{Name: []byte("l")}, &lockpb.LockResponse{})
+	}()
+	require.Eventually(t, func() bool { return f.ignored.Load() > 0 }, time.Minute, time.Millisecond)
+	cancel()
+	require.Error(t, <-answer)
+	require.Never(t, func() bool { return f.service.c.Machine.View().Leases.Len() > 0 }, 200*time.Millisecond, 10*time.Millisecond)
+}
