@@ -139,14 +139,21 @@ func message(m member.Member) *etcdserverpb.Member {
 }
 
 // proposeChange proposes a membership change and calls reply once it is applied. A non-nil err
-// fails the call. allowed, if set, is checked each time the change is offered to raft.
+// fails the call. allowed, if set, is checked each time the change is offered to raft. If the call
+// has ended by then, the change is dropped.
 //
 // The result of a change can be lost, for example if this member receives the change in a snapshot.
 // The call then succeeds if the callback took finds the change in the membership, and did not find
 // it there before the proposal.
 func (s *Service) proposeChange(c *rpc.Call, change *raftpb.ConfChange, err error, allowed func() error, took func(*member.View) bool, reply func()) {
+	wanted := func() error {
+		if err := errIfEnded(c); err != nil || allowed == nil {
+			return err
+		}
+		return allowed()
+	}
 	if err == nil {
-		err = s.offerChange(change, allowed, &changed{s, c.Keep(), took, took(s.c.Machine.View().Members), reply})
+		err = s.offerChange(change, wanted, &changed{s, c.Keep(), took, took(s.c.Machine.View().Members), reply})
 	}
 	if err != nil {
 		fail(c, err)
