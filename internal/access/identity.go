@@ -43,6 +43,9 @@ type Credential struct {
 	// lasting is the token with which the call has passed its access check; nil for none. For this
 	// call, the token remains valid after it expires, but not after it is withdrawn.
 	lasting *token.Token
+	// unchecked is the token of a waiting call that has begun while auth was disabled; nil for none. It grants
+	// nothing, and only shows the removal of the signing key.
+	unchecked *token.Token
 	// audited holds the call's audit record; nil if the call is not audited.
 	audited *auditedCall
 }
@@ -97,11 +100,21 @@ func (g *Guard) LastingCredentialOf(a CallInfo) Credential {
 	return c
 }
 
-// AwaitKeyRemoval blocks until the signing key of a lasting credential is removed, and returns
+// WaitingCredentialOf is LastingCredentialOf for a call that may wait without limit. It also finds the signing key
+// while auth is disabled, because a token of another issuer may be valid after auth is enabled.
+func (g *Guard) WaitingCredentialOf(a CallInfo) Credential {
+	c := g.LastingCredentialOf(a)
+	if c.lasting == nil && c.token != "" {
+		c.unchecked, _ = g.c.Users.Tokens.Read(c.token) // an invalid token has no key
+	}
+	return c
+}
+
+// AwaitKeyRemoval blocks until the signing key of a waiting call is removed, and returns
 // errs.InvalidAuthToken. It returns nil if ctx ends first, if the credential has no JWT, or if
 // auth is disabled at the removal.
 func (g *Guard) AwaitKeyRemoval(ctx context.Context, c Credential) error {
-	for t := c.lasting; t != nil && t.KeyRemoved() != nil; {
+	for t := cmp.Or(c.lasting, c.unchecked); t != nil && t.KeyRemoved() != nil; {
 		select {
 		case <-t.KeyRemoved():
 		case <-ctx.Done():

@@ -35,7 +35,7 @@ func (s *Service) waiting(ctx context.Context, stream *rpc.Stream) (_ context.Co
 			end(err)
 		}
 	}
-	kv = s.newLocalKV(stream)
+	kv = localKV{s, s.access.WaitingCredentialOf(stream)}
 	var checking sync.WaitGroup
 	if kv.who.HasToken() {
 		checking.Go(func() {
