@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/electionpb"
+	pb "etcd.alt/api/etcdserverpb"
 )
 
 // observeLeader starts an Observe call for the election l, and receives the present leader. The returned function receives the next message.
@@ -43,5 +44,26 @@ func TestObserve_BegunWithoutAuthEndsWithItsSigningKey(t *testing.T) {
 	require.NoError(t, os.Rename(path+".new", path))
 	require.Eventually(t, func() bool { _, err := root.get("k"); return err != nil }, time.Minute, 10*time.Millisecond)
 	must[electionpb.ProclaimResponse](anon.login("root", "r"), "/v3electionpb.Election/Proclaim", &electionpb.ProclaimRequest{Leader: leader})
+	require.ErrorContains(t, next(), "invalid auth token")
+}
+
+func TestObserve_EndsIfItsKeyWasRemovedWhileAuthWasDisabled(t *testing.T) {
+	c, alice, root := aliceAndRoot(t, "jwt")
+	anon := somebody{t, root.conn, ""}
+	leader := must[electionpb.CampaignResponse](root, "/v3electionpb.Election/Campaign", &electionpb.CampaignRequest{Name: []byte("l")}).Leader
+	proclaim := func(s somebody) {
+		must[electionpb.ProclaimResponse](s, "/v3electionpb.Election/Proclaim", &electionpb.ProclaimRequest{Leader: leader})
+	}
+	next := observeLeader(alice)
+	proclaim(root)
+	require.NoError(t, next(), "the watcher of the call exists")
+	must[pb.AuthDisableResponse](root, "Auth/AuthDisable", &pb.AuthDisableRequest{})
+	c.writeKeys()
+	require.Eventually(t, func() bool { _, err := c.members[0].users.Tokens.Read(alice.token); return err != nil }, time.Minute, 10*time.Millisecond)
+	proclaim(anon)
+	require.NoError(t, next(), "no token is needed")
+
+	must[pb.AuthEnableResponse](anon, "Auth/AuthEnable", &pb.AuthEnableRequest{})
+	proclaim(anon.login("root", "r"))
 	require.ErrorContains(t, next(), "invalid auth token")
 }

@@ -134,6 +134,17 @@ func (g *Guard) AwaitKeyRemoval(ctx context.Context, c Credential) error {
 	return nil
 }
 
+// CheckKey returns errs.InvalidAuthToken if auth is enabled and the signing key of a waiting call was removed. Unlike
+// AwaitKeyRemoval, it also finds a removal that happened while auth was disabled.
+func (g *Guard) CheckKey(c Credential) error {
+	t := cmp.Or(c.lasting, c.unchecked)
+	if t == nil || t.KeyRemoved() == nil || !t.Withdrawn() {
+		return nil
+	}
+	_, err := g.subjectOf(g.c.View().Auth, c, true)
+	return err
+}
+
 // WithoutToken returns a credential that names the user of a lasting credential, and stays valid
 // when the token does not. Use it only to undo a write of the same call. Other credentials are
 // returned unchanged.

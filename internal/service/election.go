@@ -87,6 +87,9 @@ func (s *Service) observe(ctx context.Context, stream *rpc.Stream) error {
 		if err := context.Cause(ctx); err != nil {
 			return err // a watch with waiting events does not check ctx
 		}
+		if err := s.access.CheckKey(kv.who); err != nil {
+			return err
+		}
 		return stream.Send(&electionpb.LeaderResponse{Header: header, Kv: leader})
 	}))
 }
