@@ -2,6 +2,7 @@ package grpcproxy
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -25,20 +26,25 @@ const (
 // to twice its latency, between least and mostPatience.
 type answerLimit struct {
 	least, limit time.Duration
-	since        time.Time     // when the wait for the next answer has begun
-	timer        *time.Timer   // of the present stream; nil before the first one
-	member       string        // the address of the present stream's member
-	heard        bool          // that member has answered
-	avoided      string        // the address of the last member that timed out or had no leader
-	held         time.Duration // the lowest timeout until heldUntil
+	since        time.Time      // when the wait for the next answer has begun
+	timer        *time.Timer    // of the present stream; nil before the first one
+	member       string         // the address of the present stream's member
+	heard        bool           // that member has answered
+	avoided      string         // the address of the last member that timed out or had no leader
+	turn         *atomic.Uint64 // the turn of the present stream; see turnKey
+	held         time.Duration  // the lowest timeout until heldUntil
 	heldUntil    time.Time
 }
 
-func newAnswerLimit(least time.Duration) answerLimit { return answerLimit{least: least, limit: least} }
+func newAnswerLimit(least time.Duration) answerLimit {
+	return answerLimit{least: least, limit: least, turn: new(atomic.Uint64)}
+}
 
-// open opens a stream. It tries to avoid the last member that timed out or had no leader.
+// open opens a stream to the member after that of the previous stream, so repeated failures reach all members. It tries
+// to avoid the last member that timed out or had no leader.
 func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options ...grpc.CallOption) (up grpc.ClientStream, err error) {
 	l.heard = false
+	ctx = context.WithValue(ctx, turnKey{}, l.turn)
 	up, l.member, err = p.openPreferring(ctx, bidi, path, func(m string) bool { return l.avoided == "" || m != l.avoided }, options...)
 	return up, err
 }

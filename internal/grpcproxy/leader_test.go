@@ -2,6 +2,8 @@ package grpcproxy
 
 import (
 	"context"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
@@ -157,6 +160,42 @@ func TestOpenPreferring_ReachesItsMemberBetweenOtherCalls(t *testing.T) {
 			}
 			return member == b
 		}))
+	}
+}
+
+// Two of five members have no leader. After each refusal, other calls advance the balancer to the other one of the two.
+func TestRequireLeader_StreamsLeaveAMinority(t *testing.T) {
+	t.Parallel()
+	for name, call := range ledStreams() {
+		t.Run(name, func(t *testing.T) {
+			var r *rig
+			var refusals atomic.Int64
+			members, started := make([]string, 5), make(chan struct{})
+			for i := range members {
+				members[i] = fakeMember(t, func(s grpc.ServerStream) error {
+					if path, _ := grpc.MethodFromServerStream(s); path == healthPath {
+						return nil
+					}
+					<-started
+					order := slices.Sorted(slices.Values(members))
+					before, leaderless := map[string]string{order[1]: order[2], order[3]: order[0]}[members[i]]
+					if !leaderless {
+						return answering(0, new(atomic.Int64))(s)
+					}
+					if err := s.RecvMsg(new(pb.AuthStatusRequest)); err != nil {
+						return err
+					}
+					refusals.Add(1)
+					r.reach(func(member string) bool { return member == before })
+					return status.Error(errs.Status(errs.NoLeader))
+				})
+			}
+			r = between(t, members...)
+			close(started)
+			for i := 0; refusals.Load() < 5; i++ { // each token has its own streams to members
+				require.NoError(t, call(metadata.AppendToOutgoingContext(r.ctx, "token", strconv.Itoa(i)), r.conn))
+			}
+		})
 	}
 }
 
