@@ -1,10 +1,16 @@
 package grpcproxy
 
 import (
+	"context"
+	"net/url"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,6 +18,8 @@ import (
 	pb "etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
 	"etcd.alt/client"
+	"etcd.alt/server"
+	"etcd.alt/test/member"
 )
 
 // A watch reaches revision 1000, and the cluster is restored to 500. A new watcher of the same key gets the event at 501.
@@ -87,4 +95,30 @@ func TestRestore_IsDetectedByWrites(t *testing.T) {
 			require.Equal(t, created.Header.Revision, s.next().Header.Revision)
 		}
 	}
+}
+
+// A member with a lower revision replaces the first one. The roster lists the proxies of the new member.
+func TestRestore_TheRosterIsReadAgain(t *testing.T) {
+	t.Parallel()
+	r := &rig{t: t, ctx: t.Context(), member: member.FreeAddress(t)}
+	roster := &Roster{Prefix: "proxies", Address: "self:1", TTL: 1, Client: r.client(r.member), Logger: zap.NewNop()}
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	ctx, stop := context.WithCancel(r.ctx)
+	defer stop()
+	tasks.Go(func() { roster.Run(ctx) })
+
+	run := func(t *testing.T, other string, writes int) {
+		startMember(t, func(c *server.Config) { c.ListenClientURLs = []url.URL{{Scheme: "http", Host: r.member}} })
+		c := r.client(r.member)
+		for range writes {
+			_, err := c.Put(ctx, "proxies/"+other, `{"Addr":"`+other+`"}`)
+			require.NoError(t, err)
+		}
+		require.Eventually(t, func() bool {
+			return slices.EqualFunc(roster.members(), []string{other, "self:1"}, func(m *pb.Member, want string) bool { return m.ClientURLs[0] == want })
+		}, time.Minute, 10*time.Millisecond)
+	}
+	t.Run("before", func(t *testing.T) { run(t, "old:1", 100) })
+	t.Run("after", func(t *testing.T) { run(t, "new:1", 1) })
 }

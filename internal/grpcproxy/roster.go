@@ -64,7 +64,7 @@ func (r *Roster) Run(ctx context.Context) {
 		tasks.Go(func() {
 			for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, lastPause) {
 				began := time.Now()
-				if err := do(ctx); ctx.Err() == nil {
+				if err := do(ctx); err != nil && ctx.Err() == nil {
 					r.Logger.Warn("failed to "+name+" proxies", zap.String("resolver-prefix", r.Prefix), zap.Error(err))
 				}
 				if time.Since(began) > lastPause {
@@ -131,10 +131,12 @@ func hostname() string {
 	return name
 }
 
-// follow reads the keys of all proxies, and their changes.
+// longestFollow is the most seconds between two reads of all proxies.
+const longestFollow = 60
+
+// follow reads the keys of all proxies, and then their changes for one TTL or longestFollow. The watch must not last
+// longer: after a restore of the cluster it would wait for the old revision, without an error.
 func (r *Roster) follow(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	now, err := r.Client.Get(ctx, r.Prefix+"/", client.WithPrefix())
 	if err != nil {
 		return err
@@ -145,7 +147,9 @@ func (r *Roster) follow(ctx context.Context) error {
 		r.setLocked(string(kv.Key), kv.Value)
 	}
 	r.mu.Unlock()
-	for res := range r.Client.Watch(ctx, r.Prefix+"/", client.WithPrefix(), client.WithRev(now.Header.Revision+1)) {
+	watching, cancel := context.WithTimeout(ctx, time.Duration(min(r.TTL, longestFollow))*time.Second)
+	defer cancel()
+	for res := range r.Client.Watch(watching, r.Prefix+"/", client.WithPrefix(), client.WithRev(now.Header.Revision+1)) {
 		if res.Err() != nil {
 			return res.Err()
 		}
