@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 
 	"go.uber.org/zap"
@@ -77,12 +78,19 @@ func (c *Client) logIn(ctx context.Context, refused string) error {
 	case err == nil:
 		c.auth.set(res.Token)
 		return nil
-	case errors.Is(err, errs.AuthNotEnabled), status.Code(err) == codes.Unimplemented:
+	case errors.Is(err, errs.AuthNotEnabled), refused == "" && lacksAuthService(err):
 		c.logger.Warn("authentication is disabled; ignoring user", zap.String("user", c.auth.user), zap.Error(err))
 		c.auth.set("")
 		return nil
 	}
 	return err
+}
+
+// lacksAuthService reports whether the error of a login may come from a server without the service Auth. That is not
+// the case if gRPC has derived the code from the HTTP status 404, or if the server has issued a token before. The caller
+// checks the latter.
+func lacksAuthService(err error) bool {
+	return status.Code(err) == codes.Unimplemented && !strings.Contains(err.Error(), "unexpected HTTP status code")
 }
 
 // tokenRefused reports whether a new login may help. A call with such an error has changed
