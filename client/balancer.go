@@ -1,7 +1,9 @@
 package client
 
 import (
+	"context"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/grpc/attributes"
@@ -31,6 +33,15 @@ type routeKey struct{}
 type route struct {
 	only  *health // nil for any
 	taken atomic.Pointer[health]
+}
+
+// turnKey is the context key of an *atomic.Pointer[health] with the endpoint of a call's previous attempt.
+type turnKey struct{}
+
+// withOwnTurn returns a context for the attempts of one call. Each attempt goes to the endpoint after that of the
+// previous attempt, even if other calls advance the balancer meanwhile.
+func withOwnTurn(ctx context.Context) context.Context {
+	return context.WithValue(ctx, turnKey{}, new(atomic.Pointer[health]))
 }
 
 type pickers struct{}
@@ -64,20 +75,34 @@ type choice struct {
 // Pick implements balancer.Picker.
 func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	r, _ := info.Ctx.Value(routeKey{}).(*route)
-	one := p.choose(r)
+	previous, _ := info.Ctx.Value(turnKey{}).(*atomic.Pointer[health])
+	one := p.choose(r, p.next(previous))
 	if one.conn == nil {
 		return balancer.PickResult{}, balancer.ErrNoSubConnAvailable // the call waits until there is another picker
 	}
 	if r != nil {
 		r.taken.Store(one.health)
 	}
+	if previous != nil && (r == nil || r.only == nil) { // a check of a member is not an attempt
+		previous.Store(one.health)
+	}
 	return balancer.PickResult{SubConn: one.conn}, nil
 }
 
-// choose returns the next connection to a healthy endpoint, or to a doubtful one if none is healthy.
+// next returns the turn after that of the previous endpoint, if it is connected. Otherwise it takes a shared turn.
+func (p *picker) next(previous *atomic.Pointer[health]) uint32 {
+	if previous != nil {
+		h := previous.Load()
+		if i := slices.IndexFunc(p.all, func(one choice) bool { return one.health == h }); i >= 0 {
+			return uint32(i) + 1
+		}
+	}
+	return p.turn.Add(1)
+}
+
+// choose returns the next connection to a healthy endpoint from the turn first on, or to a doubtful one if none is healthy.
 // If the route is pinned to an endpoint that is not connected, it returns the zero choice.
-func (p *picker) choose(r *route) (second choice) {
-	first := p.turn.Add(1)
+func (p *picker) choose(r *route, first uint32) (second choice) {
 	for i := range uint32(len(p.all)) {
 		one := p.all[(first+i)%uint32(len(p.all))]
 		switch {

@@ -144,7 +144,7 @@ func callAt[R any, M message[R]](ctx context.Context, c *Client, at string, m me
 
 func callOn[R any, M message[R]](ctx context.Context, c *Client, conn *grpc.ClientConn, m method, req proto.Message) (*R, error) {
 	res := new(R)
-	req = c.enter(req)
+	ctx, req = withOwnTurn(ctx), c.enter(req)
 	err := c.repeat(ctx, m, func(token string) error {
 		seen := c.order.last()
 		err := c.invoke(ctx, conn, token, m, req, M(res))

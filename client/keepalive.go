@@ -147,10 +147,10 @@ func (k *keeper) halt() {
 func (k *keeper) routineKeep(c *Client) {
 	var routines sync.WaitGroup
 	defer routines.Wait()
-	pause, logins := firstPause, 0
+	ctx, pause, logins := withOwnTurn(context.Background()), firstPause, 0
 	for !k.over() {
 		token := c.auth.current()
-		some, err := k.follow(c, token, &routines)
+		some, err := k.follow(ctx, c, token, &routines)
 		if some {
 			pause, logins = firstPause, 0
 		}
@@ -271,8 +271,8 @@ func (k *keeper) over() bool {
 //
 // Everything that may block on the stream has a goroutine of its own: opening it, sending and
 // receiving. Leases must expire in time, even if all of that blocks.
-func (k *keeper) follow(c *Client, token string, routines *sync.WaitGroup) (some bool, err error) {
-	ctx, cancel := context.WithCancel(context.Background())
+func (k *keeper) follow(ctx context.Context, c *Client, token string, routines *sync.WaitGroup) (some bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
 	k.again()
 	s := &keepStream{k: k, c: c, due: make(chan []LeaseID), broken: make(chan error, 2), cancel: cancel, routines: routines}
 	defer func() { s.retire(errors.Is(err, errSilent)) }()
@@ -435,7 +435,7 @@ func (k *keeper) patientLocked(one *kept) time.Time {
 func (c *Client) openKeepAlive(ctx context.Context, token string, asked *members) (grpc.ClientStream, error) {
 	ctx = outgoing(WithRequireLeader(ctx), token)
 	asked.startOver(c.members.count())
-	// The balancer is round-robin, but concurrent calls also advance it, so allow extra attempts.
+	// The set of connected members may change between two attempts, so allow extra ones.
 	for left := 2 * (c.members.count() - 1); ; left-- {
 		attempt, cancel := context.WithCancel(ctx)
 		stream, err := c.conn.NewStream(attempt, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, methodLeaseKeepAlive.path)

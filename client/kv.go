@@ -183,6 +183,7 @@ func (c *Client) GetStream(ctx context.Context, key string, options ...OpOption)
 func openStream[T any](ctx context.Context, c *Client, m method, req any) (grpc.ClientStream, *T, error) {
 	var stream grpc.ClientStream
 	var first *T
+	ctx = withOwnTurn(ctx)
 	err := c.repeat(ctx, m, func(token string) error {
 		a := c.try(ctx, m)
 		var err error

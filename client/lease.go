@@ -67,6 +67,7 @@ func (c *Client) Leases(ctx context.Context) (*LeaseLeasesResponse, error) {
 // endpoint. The error is errs.LeaseNotFound if the lease does not exist.
 func (c *Client) KeepAliveOnce(ctx context.Context, id LeaseID) (*LeaseKeepAliveResponse, error) {
 	var res *LeaseKeepAliveResponse
+	ctx = withOwnTurn(ctx)
 	err := c.repeat(ctx, methodLeaseKeepAlive, func(token string) (err error) {
 		res, err = c.renew(ctx, token, id)
 		return err

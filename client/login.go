@@ -71,6 +71,7 @@ func (c *Client) logIn(ctx context.Context, refused string) error {
 	}
 	req := &etcdserverpb.AuthenticateRequest{Name: c.auth.user, Password: c.auth.password}
 	res := &etcdserverpb.AuthenticateResponse{}
+	ctx = withOwnTurn(ctx)
 	err := c.repeat(ctx, methodAuthenticate, func(string) error {
 		return c.invoke(ctx, c.conn, "", methodAuthenticate, req, res)
 	})

@@ -50,7 +50,7 @@ func (ws *watches) addLocked(w *watcher) bool {
 		}
 	}
 	s := &watchStream{c: w.c, key: key, watchers: map[*watcher]struct{}{}, byID: map[int64]*watcher{}, wake: make(chan struct{}, 1)}
-	s.ctx, s.cancel = context.WithCancel(metadata.NewOutgoingContext(context.Background(), md))
+	s.ctx, s.cancel = context.WithCancel(metadata.NewOutgoingContext(withOwnTurn(context.Background()), md))
 	if !w.c.tasks.Go(s.routineWatch) {
 		s.cancel()
 		return false
