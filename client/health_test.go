@@ -171,12 +171,14 @@ func TestHealth_AWatchIsCheckedAfterSetEndpoints(t *testing.T) {
 		name          string
 		before, after string // the members in the endpoints
 		leaderless    bool   // the member loses its leader instead of hanging
+		pings         time.Duration
 	}{
-		{"removed", "ab", "bc", false},
-		{"removed with one left", "ab", "b", false},
-		{"replaced", "a", "b", false},
-		{"others added", "a", "ab", false},
-		{"others added and leader lost", "a", "ab", true},
+		{"removed", "ab", "bc", false, 0},
+		{"removed with one left", "ab", "b", false, 0},
+		{"replaced", "a", "b", false, 0},
+		{"others added", "a", "ab", false, 0},
+		{"others added and leader lost", "a", "ab", true, 0},
+		{"others added and leader lost with pings", "a", "ab", true, time.Hour},
 	} {
 		t.Run(one.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -216,7 +218,7 @@ func TestHealth_AWatchIsCheckedAfterSetEndpoints(t *testing.T) {
 					}
 					return all
 				}
-				c := connectTo(t, Config{Endpoints: endpoints(one.before)})
+				c := connectTo(t, Config{Endpoints: endpoints(one.before), DialKeepAliveTime: one.pings})
 				w := c.Watch(within(t, 10*time.Minute), "k", WithCreatedNotify())
 				require.True(t, (<-w).Created)
 				require.NoError(t, c.SetEndpoints(endpoints(one.after)...))

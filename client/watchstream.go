@@ -254,7 +254,7 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 	s.begin(token)
 	var sender sync.WaitGroup
 	sender.Go(func() { s.routineSend(ctx, stream) })
-	if h := r.taken.Load(); h != nil && s.c.config.DialKeepAliveTime == 0 {
+	if h := r.taken.Load(); h != nil && (s.c.config.DialKeepAliveTime == 0 || !leaderRequired(ctx)) { // pings do not show a lost leader
 		sender.Go(func() { s.c.routineCheck(ctx, h) })
 	}
 	for err == nil {
