@@ -123,13 +123,20 @@ func callAt[R any, M message[R]](ctx context.Context, c *Client, at string, m me
 	if err != nil {
 		return nil, err
 	}
-	conn, err := c.connect(&directory{all: endpoints})
+	conn, release, err := c.connectBriefly(&directory{all: endpoints})
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close()
+	defer release()
+	return callOn[R, M](ctx, c, conn, m, req)
+}
+
+// connectBriefly is like connect, but Close closes the connection, too. The caller must call release.
+func (c *Client) connectBriefly(d *directory) (conn *grpc.ClientConn, release func(), err error) {
+	if conn, err = c.connect(d); err != nil {
+		return nil, nil, err
+	}
 	ended := make(chan struct{})
-	defer close(ended)
 	if !c.tasks.Go(func() {
 		select {
 		case <-c.closed:
@@ -137,9 +144,10 @@ func callAt[R any, M message[R]](ctx context.Context, c *Client, at string, m me
 		case <-ended:
 		}
 	}) {
-		return nil, ErrClosed
+		conn.Close()
+		return nil, nil, ErrClosed
 	}
-	return callOn[R, M](ctx, c, conn, m, req)
+	return conn, func() { close(ended); conn.Close() }, nil
 }
 
 func callOn[R any, M message[R]](ctx context.Context, c *Client, conn *grpc.ClientConn, m method, req proto.Message) (*R, error) {

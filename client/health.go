@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -23,6 +24,8 @@ const (
 	patience = 500 * time.Millisecond
 	// checkTimeout is how long a member may take to answer a check.
 	checkTimeout = 500 * time.Millisecond
+	// connectTimeout is how long the check of a removed endpoint waits for its connection.
+	connectTimeout = 2 * time.Second
 	// moveAfter is how long watches stay at a member that fails its checks.
 	moveAfter = 2 * time.Second
 	// watchCheck is the time between two checks of a member that has watches.
@@ -190,11 +193,16 @@ func (c *Client) checkMember(ctx context.Context, h *health, leader bool) bool {
 	if c.members.has(h) {
 		return isWell(ctx, c.conn, h, leader)
 	}
-	conn, err := c.connect(&directory{all: []endpoint{h.endpoint}, health: map[endpoint]*health{h.endpoint: h}})
+	conn, release, err := c.connectBriefly(&directory{all: []endpoint{h.endpoint}, health: map[endpoint]*health{h.endpoint: h}})
 	if err != nil {
 		return false
 	}
-	defer conn.Close()
+	defer release()
+	// The handshake must not use up the time of the check, and its data must not count as arrivals.
+	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	conn.WaitForStateChange(connecting, connectivity.Idle)
+	conn.WaitForStateChange(connecting, connectivity.Connecting)
 	return isWell(ctx, conn, h, leader)
 }
 
