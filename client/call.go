@@ -192,6 +192,8 @@ func (c *Client) repeat(ctx context.Context, m method, attempt func(token string
 		switch {
 		case err == nil:
 			return nil
+		case c.isClosed() && status.Code(err) == codes.Unavailable: // gRPC reports a lost connection for a removed endpoint
+			return ErrClosed
 		case m != methodAuthenticate && needsLogin(token, err) && c.auth.renewable() && logins < maxLogins:
 			logins++
 			if failed := c.logIn(ctx, token); failed != nil {

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -372,5 +373,20 @@ func TestReach(t *testing.T) {
 		go func() { late <- c.Reach(t.Context()) }()
 		startFakeOn(t, listenNear(t, f.address), put(1))
 		require.NoError(t, <-late, "one that comes late")
+	})
+}
+
+func TestClose_EndsACallAtARemovedEndpoint(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a := startNear(t, func(c *received) error { <-c.ctx.Done(); return nil })
+		c := connectTo(t, Config{Endpoints: []string{a.address}})
+		done := make(chan error, 1)
+		ctx := within(t, time.Hour)
+		go func() { _, err := c.Put(ctx, "k", "v"); done <- err }()
+		synctest.Wait()
+		require.NoError(t, c.SetEndpoints(startNear(t, well(1)).address))
+		synctest.Wait()
+		c.Close()
+		require.ErrorIs(t, <-done, ErrClosed)
 	})
 }
