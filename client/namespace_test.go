@@ -23,10 +23,11 @@ func TestNamespace(t *testing.T) {
 	require.NoError(t, err)
 	_, err = app.Put(ctx, "k", "1", client.WithLease(client.LeaseID(lease.ID)))
 	require.NoError(t, err)
+	first := next(t, w) // before the next put, because a response may have several revisions
 	put, err := app.Put(ctx, "k", "2", client.WithPrevKV(), client.WithLease(client.LeaseID(lease.ID)))
 	require.NoError(t, err)
 	require.Equal(t, "k", string(put.PrevKv.Key))
-	require.Equal(t, []string{"PUT k=1 @" + fmt.Sprint(put.Header.Revision-1)}, events(next(t, w)))
+	require.Equal(t, []string{"PUT k=1 @" + fmt.Sprint(put.Header.Revision-1)}, events(first))
 	require.Equal(t, []string{"PUT k=2 @" + fmt.Sprint(put.Header.Revision) + " was 1"}, events(next(t, w)))
 	raw, err := c.Get(ctx, "app/k")
 	require.NoError(t, err)
