@@ -352,7 +352,7 @@ func (c *Conn) cut(err error) {
 }
 
 // finish is the last step of the connection's goroutine. If a GOAWAY must be delivered, finish waits for the
-// writer, closes the sending half, and discards input for up to lingerTime or lingerBytes. If it closed the
+// writer, closes the sending half, and discards input for a limited time; see linger. If it closed the
 // socket with unread input, the kernel would drop the bytes that were just sent.
 func (c *Conn) finish(err error) {
 	c.mu.Lock()
@@ -381,8 +381,8 @@ const (
 	lingerBytes = 4 << 20
 )
 
-// linger discards input before the socket is closed. After a drain it continues, for up to WriteStall, while the kernel
-// still has output for the client. On a slow link, the last replies need longer than lingerTime.
+// linger discards input for up to lingerTime or lingerBytes. After a drain it continues, for up to WriteStall, while the
+// kernel still has output for the client. On a slow link, the last replies need longer than lingerTime.
 func (c *Conn) linger(drained bool) {
 	began := time.Now()
 	deadline := began.Add(lingerTime)

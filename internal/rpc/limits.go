@@ -55,7 +55,8 @@ type Limits struct {
 	// KiB.
 	StreamBuffer int
 	// WriteStall closes a connection if its client has read nothing for that long while data
-	// was waiting. It also resets a response of Options.Web that gets no window of HTTP/2. The default is 20 s.
+	// was waiting. It also resets a response of Options.Web that gets no window of HTTP/2. After a
+	// drain, it limits the wait for the output in the socket. The default is 20 s.
 	WriteStall time.Duration
 	// InlineBudget is how long a connection runs handlers before it reads frames again. The
 	// default is 200 µs.
