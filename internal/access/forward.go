@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// certificateScheme is the prefix of a forwarded authorization that names the user of a client
-// certificate, which the leader cannot see. No valid token contains a space.
+// certificateScheme is the prefix of a forwarded authorization that names a user: that of a client
+// certificate, which the leader cannot see, or that of a token that the follower has checked. No valid token contains a space.
 const certificateScheme = "Certificate "
 
 // Authorization returns a credential in the form in which a follower forwards it to the leader:
@@ -22,7 +22,7 @@ func (c Credential) Authorization() string {
 	return c.token
 }
 
-// ForwardedAuthorization returns the authorization for a request to the leader, after so many requests have failed.
+// ForwardedAuthorization returns the authorization for a request to the leader. failed is the number of earlier requests.
 //
 // A simple token expires on each member that does not see it in use, so the leader may refuse a token that is valid
 // here. Every second request therefore names the user, if the token is still valid after a barrier. The other requests
