@@ -4,17 +4,15 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// grantInterval is the time between two checks for a compaction that may begin. The engine does not report each change of its limit.
-const grantInterval = 100 * time.Millisecond
-
 // scheduler implements pebble.CompactionScheduler and pebble.CompactionGrantHandle. Like the engine's default, it allows
 // as many compactions as the engine's limit. Unlike the default, it allows none before start. If pebble.Open fails, it frees
 // its caches without waiting for compactions, and a running one panics.
+//
+// It needs no timer: the limit is at least 1, so a compaction waits only while another one runs, and Done then grants it.
 type scheduler struct {
 	db       pebble.DBForCompaction
 	started  atomic.Bool
@@ -35,13 +33,10 @@ func (s *scheduler) start() {
 		return
 	}
 	s.granter.Go(func() {
-		ticker := time.NewTicker(grantInterval)
-		defer ticker.Stop()
 		for {
 			s.grant()
 			select {
 			case <-s.wake:
-			case <-ticker.C:
 			case <-s.ended:
 				return
 			}
