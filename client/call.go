@@ -192,7 +192,7 @@ func (c *Client) repeat(ctx context.Context, m method, attempt func(token string
 		switch {
 		case err == nil:
 			return nil
-		case c.isClosed() && status.Code(err) == codes.Unavailable: // gRPC reports a lost connection for a removed endpoint
+		case c.endedByClose(err):
 			return ErrClosed
 		case m != methodAuthenticate && needsLogin(token, err) && c.auth.renewable() && logins < maxLogins:
 			logins++
@@ -223,6 +223,11 @@ func (c *Client) repeat(ctx context.Context, m method, attempt func(token string
 		}
 		pause = min(2*pause, lastPause)
 	}
+}
+
+// endedByClose reports whether Close may have caused err. At a removed endpoint, gRPC then reports a lost connection.
+func (c *Client) endedByClose(err error) bool {
+	return c.isClosed() && status.Code(err) == codes.Unavailable
 }
 
 // mayRepeat reports whether a call that failed with err may be sent again. It need not handle a missing

@@ -172,6 +172,9 @@ func (c *Client) GetStream(ctx context.Context, key string, options ...OpOption)
 				return
 			}
 		}
+		if c.endedByClose(err) {
+			err = ErrClosed
+		}
 		if !errors.Is(err, io.EOF) {
 			yield(nil, err)
 		}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
@@ -68,4 +70,45 @@ func TestCheckMember_EndsWithClose(t *testing.T) {
 		synctest.Wait()
 		require.True(t, ended.Load())
 	})
+}
+
+// Each stream has delivered its first message, and waits for the second.
+func TestClose_EndsAStreamAtARemovedEndpoint(t *testing.T) {
+	for name, read := range map[string]func(context.Context, *Client) error{
+		"GetStream": func(ctx context.Context, c *Client) (last error) {
+			for _, err := range c.GetStream(ctx, "k") {
+				last = err
+			}
+			return last
+		},
+		"Snapshot": func(ctx context.Context, c *Client) error {
+			s, err := c.Snapshot(ctx)
+			if err != nil {
+				return err
+			}
+			defer s.Close()
+			_, err = io.ReadAll(s)
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for range 50 { // gRPC has two errors for this, and the scheduler chooses
+				bubble.Test(t, func(t *testing.T) {
+					a := startNear(t, func(c *received) error {
+						_ = c.stream.SendMsg(&etcdserverpb.SnapshotResponse{}) // empty, so valid for both methods
+						<-c.ctx.Done()
+						return c.ctx.Err()
+					})
+					c := connectTo(t, Config{Endpoints: []string{a.address}})
+					done := make(chan error, 1)
+					go func() { done <- read(t.Context(), c) }()
+					synctest.Wait()
+					require.NoError(t, c.SetEndpoints(nowhere()))
+					synctest.Wait()
+					c.Close()
+					require.ErrorIs(t, <-done, ErrClosed)
+				})
+			}
+		})
+	}
 }

@@ -23,6 +23,7 @@ type Snapshot struct {
 	// Size is the size of the file in bytes.
 	Size int64
 
+	c      *Client
 	cancel context.CancelFunc
 	stream grpc.ClientStream
 	part   []byte // received and not read yet
@@ -47,7 +48,7 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	}
 	s := &Snapshot{
 		Version: first.Version, Size: int64(first.RemainingBytes) + int64(len(first.Blob)) + sha256.Size,
-		cancel: cancel, stream: stream, sum: sha256.New(),
+		c: c, cancel: cancel, stream: stream, sum: sha256.New(),
 	}
 	s.take(first.Blob)
 	return s, nil
@@ -79,6 +80,8 @@ func (s *Snapshot) receive() {
 		s.take(part.Blob)
 	case errors.Is(err, io.EOF):
 		s.err = s.check()
+	case s.c.endedByClose(err):
+		s.err = ErrClosed
 	default:
 		s.err = err
 	}
