@@ -89,7 +89,7 @@ func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	return balancer.PickResult{SubConn: one.conn}, nil
 }
 
-// next returns the turn after that of the previous endpoint, if it is connected. Otherwise it takes a shared turn.
+// next returns the turn after that of the previous endpoint, if it is connected. Otherwise it advances the shared turn.
 func (p *picker) next(previous *atomic.Pointer[health]) uint32 {
 	if previous != nil {
 		h := previous.Load()
@@ -100,7 +100,7 @@ func (p *picker) next(previous *atomic.Pointer[health]) uint32 {
 	return p.turn.Add(1)
 }
 
-// choose returns the next connection to a healthy endpoint from the turn first on, or to a doubtful one if none is healthy.
+// choose returns the next connection to a healthy endpoint, or to a doubtful one if none is healthy. The search begins at first.
 // If the route is pinned to an endpoint that is not connected, it returns the zero choice.
 func (p *picker) choose(r *route, first uint32) (second choice) {
 	for i := range uint32(len(p.all)) {

@@ -87,9 +87,8 @@ func (c *Client) logIn(ctx context.Context, refused string) error {
 	return err
 }
 
-// lacksAuthService reports whether the error of a login may come from a server without the service Auth. That is not
-// the case if gRPC has derived the code from the HTTP status 404, or if the server has issued a token before. The caller
-// checks the latter.
+// lacksAuthService reports whether the error of a login may come from a server without the service Auth. It returns false
+// if gRPC has derived the code from the HTTP status 404. The caller must check that the server has not issued a token.
 func lacksAuthService(err error) bool {
 	return status.Code(err) == codes.Unimplemented && !strings.Contains(err.Error(), "unexpected HTTP status code")
 }

@@ -134,8 +134,8 @@ func hostname() string {
 // longestFollow is the most seconds between two reads of all proxies.
 const longestFollow = 60
 
-// follow reads the keys of all proxies, and then their changes for one TTL or longestFollow. The watch must not last
-// longer: after a restore of the cluster it would wait for the old revision, without an error.
+// follow reads the keys of all proxies, and then their changes for one TTL, but at most for longestFollow. It then returns
+// nil. After a restore of the cluster, a watch without a limit would wait for the old revision and report no error.
 func (r *Roster) follow(ctx context.Context) error {
 	now, err := r.Client.Get(ctx, r.Prefix+"/", client.WithPrefix())
 	if err != nil {
