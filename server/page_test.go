@@ -75,6 +75,8 @@ func gatesTable() string {
 			effect = "switches all gates of the stage that are not given"
 		case f.name == "CompactHashCheck":
 			effect = "as upstream; all keys are compared once a day if there is no compaction"
+		case f.name == "InitialCorruptCheck":
+			effect = "[compares hashes at the start](storage.md#old-copies-of-data); a member with the hash of the majority starts"
 		case Default().gate(f.name) != nil:
 			effect = "as upstream"
 		}
