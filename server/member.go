@@ -105,10 +105,14 @@ func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger
 	ctx, m.abandon = context.WithCancelCause(ctx)
 	defer m.abandon(nil)
 	if err := m.start(ctx); err != nil {
+		stateClosed, stateFailed := errors.AsType[*state.CloseError](err)
 		if why := context.Cause(ctx); why != nil && errors.Is(err, context.Canceled) && !errors.Is(err, why) {
 			err = why
 		}
 		closed := m.Close()
+		if stateFailed {
+			closed = errors.Join(stateClosed, closed)
+		}
 		if errors.Is(err, errs.Stopped) {
 			// The replica has ended on its own: return the cause. Close has returned that cause, unless the
 			// member was removed.

@@ -81,6 +81,7 @@ func (m *Member) openState(ctx context.Context) error {
 			Pace:             pace,
 			AroundCheckpoint: m.counts.AroundCheckpoint,
 		},
+		Opened:     m.logTornTail,
 		CacheBytes: c.cacheLimit(usableMemory),
 		ScaleCache: c.CacheBytes == AutomaticCache,
 		Machine: machine.Options{
@@ -99,7 +100,7 @@ func (m *Member) openState(ctx context.Context) error {
 		o.Data.KeptEntries = replica.KeptEntries
 	}
 	var err error
-	if m.state, err = state.Open(o); err != nil {
+	if m.state, err = state.OpenContext(ctx, o); err != nil {
 		return err
 	}
 	if err := m.repair(ctx, o); err != nil {
@@ -107,10 +108,6 @@ func (m *Member) openState(ctx context.Context) error {
 	}
 	for _, warning := range m.state.Data.Warnings() {
 		m.logger.Warn(warning)
-	}
-	if cut := m.state.Data.Recovered.Cut; cut != nil {
-		m.logger.Info("cut the torn end of the log: it was being written when the member stopped",
-			zap.String("file", cut.File), zap.Int64("offset", cut.Offset), zap.Int64("bytes", cut.Bytes))
 	}
 	if !c.ForceNewCluster {
 		return nil
@@ -124,6 +121,14 @@ func (m *Member) openState(ctx context.Context) error {
 			zap.String("member-id", fmt.Sprintf("%x", one.ID)), zap.String("name", one.Name), zap.Strings("peer-urls", one.PeerURLs))
 	}
 	return nil
+}
+
+// logTornTail logs the bytes that were erased from the log of d, if any. No later start can report them.
+func (m *Member) logTornTail(d *datadir.Data) {
+	if cut := d.Recovered.Cut; cut != nil {
+		m.logger.Info("cut the torn end of the log: it was being written when the member stopped",
+			zap.String("file", cut.File), zap.Int64("offset", cut.Offset), zap.Int64("bytes", cut.Bytes))
+	}
 }
 
 // checkDirectories returns an error that names the flag if --data-dir or --wal-dir exists but

@@ -56,7 +56,7 @@ func (m *Member) repair(ctx context.Context, o state.Options) error {
 		return err
 	}
 	m.repaired = true
-	m.state, err = state.Open(o)
+	m.state, err = state.OpenContext(ctx, o)
 	return err
 }
 

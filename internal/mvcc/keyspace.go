@@ -39,6 +39,11 @@ const never = -1
 // Load reads the keyspace from the store. revision is that of the store's applied record, and
 // cacheBytes is the size of the cache. The returned Update is the only one of the keyspace.
 func Load(s *store.Store, revision, cacheBytes int64) (*Update, error) {
+	return LoadContext(context.Background(), s, revision, cacheBytes)
+}
+
+// LoadContext is like Load. If ctx ends while the index is built, it stops and returns the error of ctx.
+func LoadContext(ctx context.Context, s *store.Store, revision, cacheBytes int64) (*Update, error) {
 	k := &Keyspace{store: s, cache: newCache(cacheBytes), writer: newWriter(), turns: make(chan struct{}, max(fewTurns, runtime.GOMAXPROCS(0)))}
 	u := &Update{keyspace: k, revision: max(revision, 1), compacted: never}
 	compacted, ok, err := Compacted(s)
@@ -52,7 +57,7 @@ func Load(s *store.Store, revision, cacheBytes int64) (*Update, error) {
 	}
 	u.saved = u.compacted
 	k.sweeping.Store(never)
-	if err := u.readIndex(); err != nil {
+	if err := u.readIndex(ctx); err != nil {
 		return nil, err
 	}
 	u.epochs = epochs{floor: u.revision, kept: keptEpochs}
@@ -67,7 +72,7 @@ func Load(s *store.Store, revision, cacheBytes int64) (*Update, error) {
 // cacheBytes of Load become its upper limit.
 func (u *Update) ScaleCache() { u.keyspace.cache.scaled = true }
 
-// load returns the record of a version, from the cache or from the store.
+// load returns the record of a version, from the cache or from the store. It caches the record.
 func (k *Keyspace) load(v *version) ([]byte, error) {
 	if kv := k.cache.get(v); kv != nil {
 		return kv, nil
@@ -86,8 +91,8 @@ func (k *Keyspace) load(v *version) ([]byte, error) {
 // least twice as many records are not cached.
 const aloneBelow = 64
 
-// loadMany reads the records of a part of a list. It caches a record only if it is the only one,
-// because long lists are seldom read again soon. The others are in buf, or in the larger buffer that it returns.
+// loadMany reads the records of a part of a list. It offers a record to the cache only if it is the only one, because
+// long lists are seldom read again soon. Records that are not cached are in buf, or in the larger buffer that it returns.
 func (k *Keyspace) loadMany(list []found, buf []byte) ([]byte, error) {
 	cold := k.warm(list)
 	if len(list) == 1 && len(cold) == 1 {

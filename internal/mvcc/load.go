@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"context"
 	"fmt"
 	"runtime"
 	"slices"
@@ -15,8 +16,8 @@ func compareRevisions(a, b *version) int { return a.revision().Compare(b.revisio
 // readIndex makes the index from the entries of the records. They are read in the order of their revisions, into pages that
 // are each sorted by key. Then one goroutine for each range of keys merges its share of all pages, chains the versions of a
 // key, and makes the leaves of the tree. Each step works on a few megabytes at a time, which fit the caches of a processor.
-func (u *Update) readIndex() error {
-	versions, readers, err := u.readVersions()
+func (u *Update) readIndex(ctx context.Context) error {
+	versions, readers, err := u.readVersions(ctx)
 	if err != nil {
 		return err
 	}
@@ -24,8 +25,11 @@ func (u *Update) readIndex() error {
 	ranges, parts := make([]keyRange, readers), len(bounds)+1
 	beside(readers, func(i int) {
 		ranges[i].leaves.w = u.keyspace.writer
-		ranges[i].load(versions, bounds, i*parts/readers, (i+1)*parts/readers)
+		ranges[i].load(ctx, versions, bounds, i*parts/readers, (i+1)*parts/readers)
 	})
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	b := builder{w: u.keyspace.writer}
 	var replacements []timeline[replacement]
 	var tombstones []timeline[found]
@@ -64,7 +68,7 @@ const (
 
 // readVersions reads all entries. If there are many, it uses one goroutine for each processor. It also returns the
 // number of goroutines.
-func (u *Update) readVersions() (pages, int, error) {
+func (u *Update) readVersions(ctx context.Context) (pages, int, error) {
 	first := u.keyspace.store.Entries(store.Revision{}, store.Revision{})
 	base, size := int64(0), max(loadPiece, u.revision/mostPieces)
 	if first.Next() {
@@ -88,7 +92,7 @@ func (u *Update) readVersions() (pages, int, error) {
 			if piece == pieces-1 {
 				to = store.Revision{} // the end
 			}
-			errs[i] = r.read(store.Revision{Main: (base + piece) * size}, to)
+			errs[i] = r.read(ctx, store.Revision{Main: (base + piece) * size}, to)
 		}
 		_ = r.counter.Close() // files that were only read
 		parts[i] = r.pager.pages
@@ -112,10 +116,13 @@ type indexReader struct {
 }
 
 // read reads the entries with revisions in [from, to). Values are not touched.
-func (r *indexReader) read(from, to store.Revision) error {
+func (r *indexReader) read(ctx context.Context, from, to store.Revision) error {
 	entries := r.store.Entries(from, to)
 	defer entries.Close()
 	for entries.Next() {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		rev := entries.Revision()
 		entry, err := entries.Value()
 		if err != nil {

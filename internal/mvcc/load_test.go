@@ -1,11 +1,13 @@
 package mvcc
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -529,4 +531,41 @@ func TestMoves_LongListIsReleased(t *testing.T) {
 	require.Len(t, u.Changes(), mostSpareChanges+1)
 	require.Zero(t, cap(u.published), "the same holds for changes")
 	require.NoError(t, s.Close())
+}
+
+// countdown is a context that is cancelled after a number of checks.
+type countdown struct {
+	context.Context
+	left atomic.Int64
+}
+
+func (c *countdown) Err() error {
+	if c.left.Add(-1) < 0 {
+		return context.Canceled
+	}
+	return nil
+}
+
+func TestLoadContext_NeverReturnsAPartOfTheIndex(t *testing.T) {
+	const keys = 50
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 0)
+	require.NoError(t, err)
+	for i := range keys {
+		u.Put(fmt.Append(nil, i), nil, 0)
+		u.End()
+	}
+	revision := commit(t, s, u).Revision
+	for checks := int64(0); ; checks++ {
+		ctx := &countdown{Context: t.Context()}
+		ctx.left.Store(checks)
+		u, err := LoadContext(ctx, s, revision, 0)
+		if err == nil {
+			require.Equal(t, keys, u.Now().tree.len())
+			require.Greater(t, checks, int64(keys))
+			return
+		}
+		require.ErrorIs(t, err, context.Canceled)
+	}
 }

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"context"
 	"iter"
 	"strings"
 )
@@ -21,7 +22,8 @@ type replacement struct {
 }
 
 // load makes the leaves from the parts of versions that have an index in [begin, end). bounds separate the parts.
-func (r *keyRange) load(versions pages, bounds []string, begin, end int) {
+// If ctx ends, the leaves stay incomplete.
+func (r *keyRange) load(ctx context.Context, versions pages, bounds []string, begin, end int) {
 	next := make([]int, len(versions)) // for each page, the first version that is not loaded yet
 	if begin > 0 {
 		for i := range versions {
@@ -29,7 +31,7 @@ func (r *keyRange) load(versions pages, bounds []string, begin, end int) {
 		}
 	}
 	var s sorter
-	for part := begin; part < end; part++ {
+	for part := begin; part < end && ctx.Err() == nil; part++ {
 		for i := range versions {
 			keys := &versions[i].keys
 			for ; next[i] < keys.len() && (part == len(bounds) || keys.at(next[i]) < bounds[part]); next[i]++ {

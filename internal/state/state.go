@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +21,8 @@ import (
 type Options struct {
 	// Data has the settings of the data directory.
 	Data datadir.Options
+	// Opened, if set, is called when the directory is open, before the keys are read.
+	Opened func(*datadir.Data)
 	// CacheBytes is the size of the value cache.
 	CacheBytes int64
 	// ScaleCache makes the cache follow the size of the data, up to CacheBytes.
@@ -63,7 +66,10 @@ type State struct {
 }
 
 // Open opens the state, or creates it.
-func Open(o Options) (*State, error) {
+func Open(o Options) (*State, error) { return OpenContext(context.Background(), o) }
+
+// OpenContext is like Open. If ctx ends while the keys are read, it closes the directory and returns the error of ctx.
+func OpenContext(ctx context.Context, o Options) (*State, error) {
 	if o.Failed == nil {
 		o.Failed = func(error) {}
 	}
@@ -74,18 +80,30 @@ func Open(o Options) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.Opened != nil {
+		o.Opened(d)
+	}
 	s := &State{Data: d, options: o}
-	keys, err := s.loadKeys(d.Store(), d.Applied.Revision)
+	keys, err := s.loadKeys(ctx, d.Store(), d.Applied.Revision)
 	if err == nil {
 		s.Machine, err = machine.New(d.Store(), keys, o.Machine)
 	}
 	if err != nil {
-		return nil, errors.Join(err, d.Log.Close(), d.Close())
+		if closed := errors.Join(d.Log.Close(), d.Close()); closed != nil {
+			err = errors.Join(err, &CloseError{closed})
+		}
+		return nil, err
 	}
 	o.Watch.View = func() *mvcc.View { return s.View().Keys }
 	s.Watch = watch.New(o.Watch)
 	return s, nil
 }
+
+// CloseError is a part of the error of Open if the directory could not be closed again.
+type CloseError struct{ error }
+
+// Unwrap returns the error of the close.
+func (e *CloseError) Unwrap() error { return e.error }
 
 // Close closes everything except the log. The state must not be used any more.
 func (s *State) Close() error {
@@ -202,7 +220,7 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 	if err != nil {
 		return err
 	}
-	keys, err := s.loadKeys(next.Store, a.Revision)
+	keys, err := s.loadKeys(context.Background(), next.Store, a.Revision)
 	if err != nil {
 		return fmt.Errorf("the keys of the snapshot at entry %d: %w", a.Index, err)
 	}
@@ -228,8 +246,8 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 }
 
 // loadKeys reads the keyspace of a store. revision is that of the store's applied record.
-func (s *State) loadKeys(from *store.Store, revision int64) (*mvcc.Update, error) {
-	keys, err := mvcc.Load(from, revision, s.options.CacheBytes)
+func (s *State) loadKeys(ctx context.Context, from *store.Store, revision int64) (*mvcc.Update, error) {
+	keys, err := mvcc.LoadContext(ctx, from, revision, s.options.CacheBytes)
 	if err == nil && s.options.ScaleCache {
 		keys.ScaleCache()
 	}
