@@ -33,10 +33,11 @@ func TestReadLog_WithoutAWritableLockFile(t *testing.T) {
 	require.NoError(t, d.Log.Close())
 	require.NoError(t, d.Close())
 
-	content, err := ReadLog(unlockable{vfs.Default, syscall.EROFS}, dir, "")
-	require.NoError(t, err)
-	require.Len(t, content.Entries, 1)
-	_, err = ReadLog(unlockable{vfs.Default, syscall.EACCES}, dir, "")
+	entries := 0
+	count := func(c *wal.Content) error { entries = c.Len; return nil }
+	require.NoError(t, ReadLog(unlockable{vfs.Default, syscall.EROFS}, dir, "", count))
+	require.Equal(t, 1, entries)
+	err = ReadLog(unlockable{vfs.Default, syscall.EACCES}, dir, "", count)
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.NotErrorIs(t, err, ErrInUse)
 }

@@ -65,7 +65,7 @@ func TestLeader_SendsHeartbeatsWhileItsCommitIndexIsWritten(t *testing.T) {
 func TestAppendStage_SyncsIfAnyTaskNeedsIt(t *testing.T) {
 	f := newStepped(t)
 	f.core.WriteLog([]*raft.Append{{Entries: []*raftpb.Entry{entryOf(1, 1, nil)}, MustSync: true}, {}})
-	require.Len(t, f.synced().Entries, 1)
+	require.Equal(t, 1, f.synced().Len)
 }
 
 // The answer to an empty append needs no write, but it acknowledges the entries before it.

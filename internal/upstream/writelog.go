@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
@@ -18,6 +19,48 @@ import (
 // the HardState of l. The parameter at describes the snapshot after which the log begins; its
 // ConfState is written only if it is set.
 func WriteLog(fs vfs.FS, dir string, l *Log, at *raftpb.SnapshotMetadata) error {
+	return StreamLog(fs, dir, l, at, func(add func(*raftpb.Entry) error) error {
+		for _, e := range l.Entries {
+			if err := add(e); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// EntrySource calls add for each entry of a log, in order. It stops at the first error of add, and returns it.
+type EntrySource func(add func(*raftpb.Entry) error) error
+
+// StreamLog is like WriteLog, but takes the entries from a source instead of l, and holds few of them in memory.
+// The file has a temporary name until it is complete, because a part of it would look like a log with a torn end.
+func StreamLog(fs vfs.FS, dir string, l *Log, at *raftpb.SnapshotMetadata, entries EntrySource) error {
+	unfinished := fs.PathJoin(dir, "unfinished.tmp")
+	f, err := fs.Create(unfinished, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if err = writeRecords(f, l, at, entries); err == nil {
+		err = f.Sync()
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	if err := fs.Rename(unfinished, fs.PathJoin(dir, "0000000000000000-0000000000000000.wal")); err != nil {
+		return err
+	}
+	d, err := fs.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
+
+// writeBytes is the size at which buffered records are written.
+const writeBytes = 1 << 20
+
+// writeRecords writes the content of the file of StreamLog.
+func writeRecords(to io.Writer, l *Log, at *raftpb.SnapshotMetadata, entries EntrySource) error {
 	w := writer{}
 	w.record(sumRecord, nil)
 	w.record(metadataRecord, appendNumbers(nil, l.MemberID, l.ClusterID))
@@ -33,16 +76,19 @@ func WriteLog(fs vfs.FS, dir string, l *Log, at *raftpb.SnapshotMetadata) error 
 		}
 		w.record(snapshotRecord, snapshot)
 	}
-	for _, e := range l.Entries {
-		if err := w.message(entryRecord, e); err != nil {
+	err := entries(func(e *raftpb.Entry) error {
+		if err := w.message(entryRecord, e); err != nil || len(w.b) < writeBytes {
 			return err
 		}
+		return w.flush(to)
+	})
+	if err != nil {
+		return err
 	}
 	if err := w.message(stateRecord, l.HardState); err != nil {
 		return err
 	}
-	const first = "0000000000000000-0000000000000000.wal"
-	return writeFile(fs, fs.PathJoin(dir, first), w.b)
+	return w.flush(to)
 }
 
 // WriteSnapshot writes a snapshot file in upstream's format into dir. The file holds the members;
@@ -67,6 +113,12 @@ func WriteSnapshot(fs vfs.FS, dir string, members *member.View, at *raftpb.Snaps
 type writer struct {
 	b   []byte
 	sum uint32
+}
+
+func (w *writer) flush(to io.Writer) error {
+	_, err := to.Write(w.b)
+	w.b = w.b[:0]
+	return err
 }
 
 func (w *writer) message(kind uint64, m proto.Message) error {

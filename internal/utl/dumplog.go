@@ -2,6 +2,7 @@ package utl
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,30 +31,16 @@ files have the hashes of passwords, as the log of the member does.`,
 		if len(args) != 1 {
 			return &failure{exitArguments, fmt.Errorf("%s requires exactly one argument, a data directory", cmd.CommandPath())}
 		}
-		content, err := t.readLog(args[0], *log)
-		if err != nil {
-			return &failure{exitError, err}
-		}
+		dump := t.printEntries
 		if *out != "" {
-			err = t.writeUpstreamLog(content, *out)
-		} else {
-			err = t.printEntries(content.Entries)
+			dump = func(c *wal.Content) error { return t.writeUpstreamLog(c, *out) }
 		}
-		if err != nil {
+		if err := t.whenStopped(func() error { return datadir.ReadLog(vfs.Default, args[0], *log, dump) }); err != nil {
 			return &failure{exitError, err}
 		}
 		return nil
 	}
 	return cmd
-}
-
-// readLog reads the log of a stopped member.
-func (t *tool) readLog(dir, log string) (content *wal.Content, err error) {
-	err = t.whenStopped(func() (err error) {
-		content, err = datadir.ReadLog(vfs.Default, dir, log)
-		return err
-	})
-	return content, err
 }
 
 // entryLine is an entry as dump-log prints it.
@@ -65,22 +52,20 @@ type entryLine struct {
 	Error   string          `json:"error,omitempty"` // why there is no request
 }
 
-func (t *tool) printEntries(entries []*raftpb.Entry) error {
+func (t *tool) printEntries(c *wal.Content) error {
 	out := bufio.NewWriterSize(t.stdout, 1<<16)
 	lines := json.NewEncoder(out)
 	lines.SetEscapeHTML(false)
-	for _, e := range entries {
+	err := c.EachEntry(func(e *raftpb.Entry) error {
 		line := entryLine{Index: e.GetIndex(), Term: e.GetTerm(), Type: e.GetType().String()}
 		request, err := describeEntry(e)
 		if err != nil {
 			line.Error = err.Error()
 		}
 		line.Request = request
-		if err := lines.Encode(line); err != nil {
-			return err
-		}
-	}
-	return out.Flush()
+		return lines.Encode(line)
+	})
+	return cmp.Or(err, out.Flush())
 }
 
 // writeUpstreamLog writes c to dir in upstream's WAL format. dir must be empty or absent.
@@ -94,11 +79,12 @@ func (t *tool) writeUpstreamLog(c *wal.Content, dir string) error {
 	if err := fs.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	log := &upstream.Log{ClusterID: c.ClusterID, MemberID: c.MemberID, Entries: c.Entries, HardState: c.HardState}
+	log := &upstream.Log{ClusterID: c.ClusterID, MemberID: c.MemberID, HardState: c.HardState}
 	// The initial snapshot record has no ConfState, as in upstream's logs before 3.5.
-	if err := upstream.WriteLog(fs, dir, log, &raftpb.SnapshotMetadata{Index: &c.Prev.Index, Term: &c.Prev.Term}); err != nil {
-		return errors.Join(err, clean(dir)) // a part of the file would look like a log with a torn end
+	at := &raftpb.SnapshotMetadata{Index: &c.Prev.Index, Term: &c.Prev.Term}
+	if err := upstream.StreamLog(fs, dir, log, at, c.EachEntry); err != nil {
+		return errors.Join(err, clean(dir))
 	}
-	t.log.Info("wrote the log", zap.String("dir", dir), zap.Uint64("after-index", c.Prev.Index), zap.Int("entries", len(c.Entries)))
+	t.log.Info("wrote the log", zap.String("dir", dir), zap.Uint64("after-index", c.Prev.Index), zap.Int("entries", c.Len))
 	return nil
 }

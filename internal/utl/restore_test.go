@@ -82,9 +82,14 @@ func TestRestore_LeavesDataThatCameMeanwhile(t *testing.T) {
 	require.ErrorIs(t, tool.restore(file, r), datadir.ErrInUse)
 	require.NoError(t, running.Log.Close())
 	require.NoError(t, running.Close())
-	log, err := datadir.ReadLog(vfs.Default, dir, "")
-	require.NoError(t, err)
-	require.Len(t, log.Entries, len(entries))
+	require.Equal(t, len(entries), logLen(t, dir, ""))
+}
+
+// logLen returns the number of entries in the log of a stopped member.
+func logLen(t *testing.T, dir, log string) (n int) {
+	t.Helper()
+	require.NoError(t, datadir.ReadLog(vfs.Default, dir, log, func(c *wal.Content) error { n = c.Len; return nil }))
+	return n
 }
 
 // A member with another data directory has begun its log in the directory of the new log.
@@ -95,9 +100,7 @@ func TestRestore_LeavesALogThatCameMeanwhile(t *testing.T) {
 	require.NoError(t, r.check(t.Context()))
 	entries := stopped(t, other, log)
 	require.ErrorContains(t, (&tool{stdout: io.Discard, log: zap.NewNop()}).restore(snapshot(t), r), "holds a log")
-	left, err := datadir.ReadLog(vfs.Default, other, log)
-	require.NoError(t, err)
-	require.Len(t, left.Entries, len(entries))
+	require.Equal(t, len(entries), logLen(t, other, log))
 }
 
 // The replay of an archive may take minutes. If the process is killed meanwhile, no member starts on the directory. The

@@ -65,6 +65,9 @@ type recovery struct {
 	entries    []*raftpb.Entry
 	installing *Installing
 	cut        *TornTail
+
+	visit   func(*raftpb.Entry) error // if set, it gets the entries when they are committed
+	visited uint64                    // the number of entries between prev and entries
 }
 
 func (r *recovery) recovered() *Recovered {
@@ -232,6 +235,9 @@ func (r *recovery) segment(s *scan, first, last bool) error {
 		if !ok {
 			break
 		}
+		if err := r.visitUpTo(l.now.hard.commit); err != nil {
+			return err
+		}
 	}
 	l.segments[slices.IndexFunc(l.segments, func(g segment) bool { return g.id == s.header.id })].size = l.end
 	if !last {
@@ -328,6 +334,8 @@ func (r *recovery) entry(e *entryRecord) error {
 		return fmt.Errorf("entry %d follows entry %d", pos.Index, l.last.Index)
 	case pos.Index <= l.now.hard.commit:
 		return fmt.Errorf("entry %d lies at or below Commit %d", pos.Index, l.now.hard.commit)
+	case r.visited > 0 && pos.Index <= r.prev.Index+r.visited: // Commit has decreased
+		return fmt.Errorf("entry %d replaces a committed entry", pos.Index)
 	case pos.Index <= l.floor:
 		return fmt.Errorf("entry %d lies at or below %d, where the log begins", pos.Index, l.floor)
 	case pos.Index <= l.opts.SkipTo:
@@ -338,7 +346,7 @@ func (r *recovery) entry(e *entryRecord) error {
 		// because its term is known.
 		r.prev, r.entries = pos, nil
 	default:
-		r.entries = append(r.entries[:pos.Index-r.prev.Index-1], e.message())
+		r.entries = append(r.entries[:pos.Index-r.prev.Index-r.visited-1], e.message())
 	}
 	l.last = pos
 	return nil
