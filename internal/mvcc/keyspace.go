@@ -95,7 +95,7 @@ const aloneBelow = 64
 // long lists are seldom read again soon. Records that are not cached are in buf, or in the larger buffer that it returns.
 func (k *Keyspace) loadMany(list []found, buf []byte) ([]byte, error) {
 	cold := k.warm(list)
-	if len(list) == 1 && len(cold) == 1 {
+	if len(list) == 1 && len(cold) == 1 && k.cache.wants(cold[0].version) {
 		kv, err := k.load(cold[0].version)
 		cold[0].kv = kv
 		return buf, err
