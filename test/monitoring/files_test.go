@@ -30,7 +30,7 @@ func read(t *testing.T, path string) string {
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("promtool is not installed (make deps)")
+		t.Skip("promtool is not installed (scripts/deps monitoring)")
 	}
 	out, err := exec.CommandContext(t.Context(), "promtool", args...).CombinedOutput()
 	require.NoError(t, err, "promtool %s:\n%s", strings.Join(args, " "), out)
