@@ -211,6 +211,7 @@ func (l *Listing) measure(budget int) error {
 		if budget < 0 {
 			return errs.TooManyRequests
 		}
+		// Unlike other lists, this one holds all its values. Through the cache, concurrent lists share them.
 		if _, err := fill(l.list, v.keyspace.load); err != nil {
 			return err
 		}

@@ -5,9 +5,13 @@ import "sync"
 // Scratch holds the records of one answer that the cache does not keep. The zero value is ready
 // for use. It belongs to one goroutine.
 type Scratch struct {
-	buf  *[maxInlineBytes]byte
-	used int
+	buf    *[maxInlineBytes]byte
+	used   int
+	onDisk bool
 }
+
+// OnDisk reports whether RangeCached has stopped at a record that the kernel must read from the disk.
+func (s *Scratch) OnDisk() bool { return s.onDisk }
 
 var scratchBuffers = sync.Pool{New: func() any { return new([maxInlineBytes]byte) }}
 
@@ -27,8 +31,8 @@ func (s *Scratch) take(n int) []byte {
 func (s *Scratch) Release() {
 	if s.buf != nil {
 		scratchBuffers.Put(s.buf)
-		*s = Scratch{}
 	}
+	*s = Scratch{}
 }
 
 // atOnce is like load, but does not wait for a disk. It returns nil if the record is not in memory,
@@ -40,11 +44,14 @@ func (k *Keyspace) atOnce(v *version, s *Scratch) []byte {
 	if kv := k.cache.get(v); kv != nil || v.size == 0 {
 		return kv
 	}
-	if !k.cache.wants(v) {
-		return k.store.RecordAtOnce(v.revision(), s.take(int(v.size)))
+	var buf []byte
+	wanted := k.cache.wants(v)
+	if !wanted {
+		buf = s.take(int(v.size))
 	}
-	kv := k.store.RecordAtOnce(v.revision(), nil)
-	if kv != nil {
+	kv, onDisk := k.store.RecordAtOnce(v.revision(), buf)
+	s.onDisk = onDisk
+	if kv != nil && wanted {
 		k.cache.put(v, kv)
 	}
 	return kv

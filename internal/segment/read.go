@@ -61,23 +61,24 @@ func (r *Reader) Close() error {
 // Same reports whether no segment was replaced or removed since an earlier reader of the log was made.
 func (r *Reader) Same(earlier *Reader) bool { return r.set.replaced == earlier.set.replaced }
 
-// ReadAtOnce is Read without waiting for a disk. ok is false if the record is not in memory, or cannot be read.
-func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok bool) {
+// ReadAtOnce is Read without waiting for a disk. ok is false if the record is not in memory, or cannot be read. onDisk
+// means that the kernel lacks its bytes. Linux has then begun to read them.
+func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok, onDisk bool) {
 	if p := r.set.find(rev); p != nil {
 		begin, end := p.block(rev)
 		if n := end - begin; n > mostAhead || n == 0 {
-			return one, false
+			return one, false, false
 		} else if int64(cap(r.buf)) < n {
 			r.buf = make([]byte, n)
 		}
 		r.part, r.begin, r.buf, r.requested = p, begin, r.buf[:end-begin], false
-		if ok, _ := readAtOnce(p.reads, r.buf, begin); !ok {
+		if ok, onDisk := readAtOnce(p.reads, r.buf, begin); !ok {
 			r.part = nil
-			return one, false
+			return one, false, onDisk
 		}
 	}
 	one, err := r.Read(rev)
-	return one, err == nil
+	return one, err == nil, false
 }
 
 // Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more

@@ -71,7 +71,7 @@ func TestReader_DoesNotReuseItsBufferAfterAFailedRead(t *testing.T) {
 	read := r.log.NewReader()
 	defer read.Close()
 	r.same(read, r.needed[0])
-	_, ok := read.ReadAtOnce(r.needed[1].Revision)
+	_, ok, _ := read.ReadAtOnce(r.needed[1].Revision)
 	require.False(t, ok, "the simulated disk has no reads that do not wait")
 	r.same(read, r.needed[1])
 

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"math"
@@ -21,104 +20,6 @@ import (
 // header returns the header of a response at a revision of the keys.
 func (s *Service) header(revision int64) pbwire.Header {
 	return pbwire.Header{Cluster: s.c.ClusterID, Member: s.c.MemberID, Revision: revision, Term: s.c.Replica.Status().Term}
-}
-
-// rangeKeys serves KV.Range.
-func (s *Service) rangeKeys(c *rpc.Call) {
-	var r etcdserverpb.RangeRequest
-	if !decode(c, &r) {
-		return
-	}
-	if err := checkRange(&r); err != nil {
-		fail(c, err)
-		return
-	}
-	if !r.Serializable && s.c.Replica.Status().Learner {
-		fail(c, errs.NotSupportedForLearner)
-		return
-	}
-	if !r.Serializable && !s.c.Replica.CanReadLocally() {
-		kept := keepRange(&r)
-		c.Keep()
-		s.linearizable(c, func() { s.readRange(c, kept, true) }, func(err error) {
-			s.counts.requests.of(false).Observe(0, c.Now()-c.StartTime())
-		})
-		return
-	}
-	s.readRange(c, &r, false)
-}
-
-// readRange answers a range at once if all records are in memory, otherwise on a worker. If kept is
-// set, the call and the request may outlive this function.
-func (s *Service) readRange(c *rpc.Call, r *etcdserverpb.RangeRequest, kept bool) {
-	began := c.StartTime()
-	if kept {
-		began = c.Now()
-	}
-	view := s.c.Machine.View()
-	if err := s.mayRange(view, c, r); err != nil {
-		s.counts.ranged(c, began, err)
-		fail(c, err)
-		return
-	}
-	var scratch mvcc.Scratch
-	defer scratch.Release()
-	res, ok, err := view.Keys.RangeCached(r, &scratch)
-	switch {
-	case err != nil && !outdated(err):
-		s.counts.ranged(c, began, err)
-		fail(c, err)
-	case ok && err == nil:
-		reply := &rangeReply{s.header(view.Keys.Revision), res}
-		if kept && !s.mayAnswer(c, r, reply.SizeVT()) {
-			return
-		}
-		s.counts.ranged(c, began, nil)
-		if kept {
-			s.noteSlowRange(c, r, len(res.KVs), reply.SizeVT(), nil)
-		}
-		c.Reply(reply)
-	default:
-		if !kept {
-			r = keepRange(r)
-			c.Keep()
-		}
-		s.workers.do(c, func() { s.answerRange(c, r) })
-	}
-}
-
-// smallReply is the size up to which a reply is sent without waiting for room.
-const smallReply = 4 << 10
-
-// mayAnswer reports whether a range reply of this size may be sent now. If not, a worker starts
-// the range again when the client has read enough. Without this limit, a few requests could use
-// a great deal of memory.
-func (s *Service) mayAnswer(c *rpc.Call, r *etcdserverpb.RangeRequest, size int) bool {
-	return size <= smallReply || c.ReserveReply(size, func() {
-		s.workers.enqueue(c, func() { s.answerRange(c, r) })
-	})
-}
-
-// mayRange returns the reason to deny a range in a view, or nil.
-func (s *Service) mayRange(v *machine.View, c *rpc.Call, r *etcdserverpb.RangeRequest) error {
-	if !v.Auth.Enabled {
-		return nil
-	}
-	by, err := s.access.PermissionsInView(v, c)
-	if err != nil {
-		return err
-	}
-	return by.Range(r)
-}
-
-// keepRange copies a request that aliases its payload.
-func keepRange(r *etcdserverpb.RangeRequest) *etcdserverpb.RangeRequest {
-	return &etcdserverpb.RangeRequest{
-		Key: bytes.Clone(r.Key), RangeEnd: bytes.Clone(r.RangeEnd), Limit: r.Limit, Revision: r.Revision,
-		SortOrder: r.SortOrder, SortTarget: r.SortTarget, Serializable: r.Serializable, KeysOnly: r.KeysOnly, CountOnly: r.CountOnly,
-		MinModRevision: r.MinModRevision, MaxModRevision: r.MaxModRevision,
-		MinCreateRevision: r.MinCreateRevision, MaxCreateRevision: r.MaxCreateRevision,
-	}
 }
 
 // inViewFor is inView for a call that has waited for a worker. If the call has ended, it returns an error without reading.

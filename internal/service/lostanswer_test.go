@@ -63,6 +63,12 @@ func newForgetful(t *testing.T) *forgetful {
 // newForgetfulWith calls prepare before member 1 applies entries or serves clients.
 func newForgetfulWith(t *testing.T, prepare func(*Config)) *forgetful {
 	t.Helper()
+	return newForgetfulOn(t, vfs.NewMem(), prepare)
+}
+
+// newForgetfulOn is like newForgetfulWith, with the data of member 1 in fs.
+func newForgetfulOn(t *testing.T, fs vfs.FS, prepare func(*Config)) *forgetful {
+	t.Helper()
 	f := &forgetful{t: t, proposed: make(chan struct{}, 1)}
 	members := []member.Member{
 		{ID: 1, Name: "a", PeerURLs: []string{"http://127.0.0.1:1"}},
@@ -70,7 +76,7 @@ func newForgetfulWith(t *testing.T, prepare func(*Config)) *forgetful {
 		{ID: 3, Name: "c", PeerURLs: []string{"http://127.0.0.1:3"}, Learner: true},
 	}
 	users := access.NewUsers()
-	st, err := state.Open(state.Options{Machine: machine.Options{MaxLearners: 2, OnAuthChange: users.OnAuthChange}, Data: datadir.Options{FS: vfs.NewMem(), Path: "data", Log: "data/log", Begin: datadir.NewCluster(1, members)}})
+	st, err := state.Open(state.Options{Machine: machine.Options{MaxLearners: 2, OnAuthChange: users.OnAuthChange}, Data: datadir.Options{FS: fs, Path: "data", Log: "data/log", Begin: datadir.NewCluster(1, members)}})
 	require.NoError(t, err)
 	users.Tokens, err = token.New(token.Options{})
 	require.NoError(t, err)

@@ -177,9 +177,12 @@ func (s *Service) Close() {
 	s.workers.stop()
 }
 
-// Kick makes the replica process new proposals. The RPC engine calls it when a connection has
-// handled all its input.
-func (s *Service) Kick() { s.c.Replica.Kick() }
+// Kick makes the replica process new proposals, and starts the gets that need the disk. The RPC engine
+// calls it when a connection has handled all its input.
+func (s *Service) Kick() {
+	s.c.Replica.Kick()
+	s.c.Answers.cold.start()
+}
 
 // Methods returns the table of served methods.
 func (s *Service) Methods() []rpc.Method {
@@ -285,6 +288,7 @@ type Answers struct {
 		sync.Mutex
 		filling, spare *rpc.Batch
 	}
+	cold coldGets
 }
 
 // NewAnswers returns an empty collection.
@@ -300,8 +304,9 @@ func (a *Answers) add(c *rpc.Call) {
 	a.mu.Unlock()
 }
 
-// Flush sends the replies since the last Flush. It never blocks on a connection.
+// Flush sends the replies since the last Flush, and starts the gets that need the disk. It never blocks on a connection.
 func (a *Answers) Flush() {
+	a.cold.start()
 	a.mu.Lock()
 	b := a.mu.filling
 	if a.mu.spare == nil {

@@ -41,18 +41,19 @@ func (r *reader) Record(rev Revision, buf []byte) (value []byte, tombstone bool,
 }
 
 // RecordAtOnce appends a record to buf. It returns nil if the read would wait for a disk, or fails for any reason.
-func (r *reader) RecordAtOnce(rev Revision, buf []byte) []byte {
+// onDisk is as for segment.Reader.ReadAtOnce.
+func (r *reader) RecordAtOnce(rev Revision, buf []byte) (record []byte, onDisk bool) {
 	if r.enter() != nil {
-		return nil
+		return nil, false
 	}
 	defer r.leave()
 	records := r.records.NewReader()
 	defer records.Close()
-	one, ok := records.ReadAtOnce(rev)
+	one, ok, onDisk := records.ReadAtOnce(rev)
 	if !ok {
-		return nil
+		return nil, onDisk
 	}
-	return append(buf, one.Value...)
+	return append(buf, one.Value...), false
 }
 
 func (r *reader) record(rev Revision, buf []byte) (value []byte, tombstone bool, err error) {

@@ -1,0 +1,208 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"etcd.alt/api/authpb"
+	"etcd.alt/api/errs"
+	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/access"
+	"etcd.alt/internal/rpc"
+	testmember "etcd.alt/test/member"
+)
+
+const coldKeys = maxColdGroup + 4
+
+// uncached is a file system on which each read that must not wait returns no bytes. Such reads use the descriptor
+// of a file, and get that of an empty one.
+type uncached struct {
+	vfs.FS
+	empty *os.File
+}
+
+func newUncached(t *testing.T) uncached {
+	empty, err := os.CreateTemp(t.TempDir(), "")
+	require.NoError(t, err)
+	t.Cleanup(func() { empty.Close() })
+	if _, err := unix.Preadv2(int(empty.Fd()), [][]byte{{0}}, 0, unix.RWF_NOWAIT); err != nil {
+		t.Skipf("the file system has no reads that do not wait: %v", err)
+	}
+	return uncached{vfs.NewMem(), empty}
+}
+
+func (u uncached) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := u.FS.Open(name, options...)
+	if err != nil {
+		return nil, err
+	}
+	return uncachedFile{f, u.empty}, nil
+}
+
+type uncachedFile struct {
+	vfs.File
+	empty *os.File
+}
+
+func (f uncachedFile) Fd() uintptr { return f.empty.Fd() }
+
+// coldMember is a member without a cache and without ticks. Its flushed records count as being only on the disk. Each
+// value equals its key.
+type coldMember struct{ *forgetful }
+
+func newColdMember(t *testing.T) coldMember {
+	m := coldMember{newForgetfulOn(t, newUncached(t), func(*Config) {})}
+	for i := range coldKeys {
+		m.put(i)
+	}
+	require.NoError(t, m.service.c.Machine.Data.Store().Flush())
+	return m
+}
+
+func (m coldMember) apply(r *pb.InternalRaftRequest) {
+	data, err := r.MarshalVT()
+	require.NoError(m.t, err)
+	m.append(&raftpb.Entry{Data: data})
+	require.Eventually(m.t, func() bool { return m.replica.Status().Applied == m.mu.last }, time.Minute, 100*time.Microsecond)
+}
+
+func (m coldMember) put(i int) {
+	m.apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: fmt.Append(nil, i), Value: fmt.Append(nil, i)}})
+}
+
+func (m coldMember) get(conn *grpc.ClientConn, i int, serializable bool) error {
+	ctx, cancel := context.WithTimeout(m.t.Context(), 30*time.Second)
+	defer cancel()
+	key, res := fmt.Sprint(i), &pb.RangeResponse{}
+	err := conn.Invoke(ctx, "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: []byte(key), Serializable: serializable}, res)
+	if err == nil && (len(res.Kvs) != 1 || string(res.Kvs[0].Value) != key) {
+		err = fmt.Errorf("key %s has the answer %v", key, res)
+	}
+	return err
+}
+
+// burst stops the workers, and gets all keys as one burst, each on a connection of its own. It returns when one group is
+// queued and another one is open.
+func (m coldMember) burst() <-chan error {
+	t, w, cold := m.t, &m.service.workers, &m.service.c.Answers.cold
+	w.stop()
+	w.mu.Lock()
+	w.mu.closed = false
+	w.mu.Unlock()
+	server, err := rpc.NewServer(rpc.Options{Methods: m.service.Methods(), NewState: access.NewConnState, Ended: m.service.Ended})
+	require.NoError(t, err)
+	l, err := net.Listen("tcp", testmember.FreeAddress(t))
+	require.NoError(t, err)
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(l) }()
+	t.Cleanup(func() { server.Close(); <-served })
+
+	results := make(chan error, coldKeys)
+	for i := range coldKeys {
+		conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		require.NoError(t, err)
+		t.Cleanup(func() { conn.Close() })
+		go func() { results <- m.get(conn, i, true) }()
+	}
+	require.Eventually(t, func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		cold.mu.Lock()
+		defer cold.mu.Unlock()
+		open := cold.open.Load()
+		return len(w.mu.jobs) == 1 && w.mu.others == maxColdGroup-1 && open != nil && len(open.calls) == coldKeys-maxColdGroup
+	}, 30*time.Second, time.Millisecond)
+	return results
+}
+
+func TestColdGets_StartWithoutATick(t *testing.T) {
+	m := newColdMember(t)
+	require.NoError(t, m.get(m.conn, 1, true))
+	require.NoError(t, m.get(m.conn, 2, false))
+
+	m = newColdMember(t)
+	results := m.burst()
+	m.service.c.Answers.Flush() // as after a barrier
+	m.service.workers.start()
+	for range coldKeys {
+		require.NoError(t, <-results)
+	}
+}
+
+func TestColdGets_WithSomeRecordsInMemory(t *testing.T) {
+	m := newColdMember(t)
+	results := m.burst()
+	for i := 0; i < coldKeys; i += 2 {
+		m.put(i)
+	}
+	w := &m.service.workers
+	w.start()
+	for range coldKeys {
+		require.NoError(t, <-results)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	require.Zero(t, w.mu.others)
+}
+
+func TestColdGets_AreAuthorizedWhenTheyAreAnswered(t *testing.T) {
+	m := newColdMember(t)
+	results := m.burst()
+	for i := range coldKeys {
+		m.put(i)
+	}
+	m.apply(&pb.InternalRaftRequest{AuthUserAdd: &pb.AuthUserAddRequest{Name: "root", Options: &authpb.UserAddOptions{NoPassword: true}}})
+	m.apply(&pb.InternalRaftRequest{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}})
+	m.apply(&pb.InternalRaftRequest{AuthEnable: &pb.AuthEnableRequest{}})
+	m.service.workers.start()
+	for range coldKeys {
+		require.ErrorContains(t, <-results, errs.UserEmpty.Error())
+	}
+}
+
+func TestColdGets_AllCallsOfARefusedGroupFail(t *testing.T) {
+	m := newColdMember(t)
+	results := m.burst()
+	w := &m.service.workers
+	w.mu.Lock()
+	w.mu.others += maxWaitingCalls
+	w.mu.Unlock()
+	m.service.Kick()
+	for range coldKeys - maxColdGroup {
+		require.ErrorContains(t, <-results, errs.TooManyRequests.Error())
+	}
+	w.stop()
+	for range maxColdGroup {
+		require.ErrorContains(t, <-results, errs.Stopped.Error())
+	}
+}
+
+func TestColdGets_SkipCallsThatHaveEnded(t *testing.T) {
+	m := newColdMember(t)
+	results := m.burst()
+	group := m.service.c.Answers.cold.open.Swap(nil)
+	for i := range coldKeys {
+		m.put(i)
+	}
+	for _, c := range group.calls {
+		fail(c, errs.Timeout)
+	}
+	group.answer()
+	require.False(t, slices.ContainsFunc(m.service.Counts().Requests, func(c RequestCounts) bool { return c.Well }), "a range was served")
+	m.service.workers.stop()
+	for range coldKeys {
+		require.Error(t, <-results)
+	}
+}
