@@ -5,12 +5,17 @@ import "sync"
 // Scratch holds the records of one answer that the cache does not keep. The zero value is ready
 // for use. It belongs to one goroutine.
 type Scratch struct {
+	// CacheOnly makes RangeCached read no file. Each record that is not in the cache then counts as being on the disk.
+	CacheOnly bool
+	// Prefetch makes RangeCached request the record at which it stops from the disk.
+	Prefetch bool
+
 	buf    *[maxInlineBytes]byte
 	used   int
 	onDisk bool
 }
 
-// OnDisk reports whether RangeCached has stopped at a record that the kernel must read from the disk.
+// OnDisk reports whether RangeCached has stopped at a record that the kernel may have to read from the disk.
 func (s *Scratch) OnDisk() bool { return s.onDisk }
 
 var scratchBuffers = sync.Pool{New: func() any { return new([maxInlineBytes]byte) }}
@@ -44,13 +49,19 @@ func (k *Keyspace) atOnce(v *version, s *Scratch) []byte {
 	if kv := k.cache.get(v); kv != nil || v.size == 0 {
 		return kv
 	}
+	if s.CacheOnly {
+		s.onDisk = true
+		return nil
+	}
 	var buf []byte
 	wanted := k.cache.wants(v)
 	if !wanted {
 		buf = s.take(int(v.size))
 	}
 	kv, onDisk := k.store.RecordAtOnce(v.revision(), buf)
-	s.onDisk = onDisk
+	if s.onDisk = onDisk; onDisk && s.Prefetch {
+		k.store.Prefetch(v.revision())
+	}
 	if kv != nil && wanted {
 		k.cache.put(v, kv)
 	}

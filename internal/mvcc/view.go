@@ -108,7 +108,8 @@ func (v *View) fresh(revision int64) error {
 
 // RangeCached answers a request from memory, including the page cache of the kernel. It returns
 // false if a value is not there, or if the read would take too long for the goroutine of a
-// connection. The records are valid until s is released.
+// connection. Unless s.CacheOnly is set, it may wait for room in the queue of the disk. The records
+// are valid until s is released.
 func (v *View) RangeCached(r *etcdserverpb.RangeRequest, s *Scratch) (Result, bool, error) {
 	if len(r.RangeEnd) > 0 && !v.small(r) {
 		return Result{}, false, nil

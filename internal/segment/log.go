@@ -48,9 +48,10 @@ type Log struct {
 		late     []Dropped // dropped records that are in the tail, or may be in the segment that Adopt is writing
 		adopting bool
 	}
-	pending atomic.Int64 // bytes of the tail
-	counted atomic.Bool
-	total   struct { // since New
+	pending  atomic.Int64 // bytes of the tail
+	attempts atomic.Int64 // calls of ReadAtOnce that read a file now
+	counted  atomic.Bool
+	total    struct { // since New
 		appended, flushed atomic.Uint64 // records
 		bytes             atomic.Int64  // of the appended records
 	}

@@ -21,6 +21,7 @@ const (
 
 // Reader reads the records that were in the log when it was made. It belongs to one goroutine. The files are kept until Close.
 type Reader struct {
+	log  *Log
 	set  *set
 	tail []Record
 
@@ -40,7 +41,7 @@ var readers = sync.Pool{New: func() any { return new(Reader) }}
 func (l *Log) NewReader() *Reader {
 	r := readers.Get().(*Reader)
 	l.mu.RLock()
-	r.set, r.tail = l.mu.now, l.mu.tail
+	r.log, r.set, r.tail = l, l.mu.now, l.mu.tail
 	r.set.users.Add(1)
 	l.mu.RUnlock()
 	return r
@@ -61,10 +62,21 @@ func (r *Reader) Close() error {
 // Same reports whether no segment was replaced or removed since an earlier reader of the log was made.
 func (r *Reader) Same(earlier *Reader) bool { return r.set.replaced == earlier.set.replaced }
 
-// ReadAtOnce is Read without waiting for a disk. ok is false if the record is not in memory, or cannot be read. onDisk
-// means that the kernel lacks its bytes. Linux has then begun to read them.
+// mostAttempts limits the calls of ReadAtOnce that read files at the same time. If the disk hangs, each may keep a
+// thread, and Go ends a process with 10,000 threads.
+const mostAttempts = 16
+
+// ReadAtOnce is Read without waiting for bytes from a disk. ok is false if the record is not in memory, or cannot be read. onDisk
+// means that the kernel lacks its bytes, or that too many other calls are reading.
+//
+// Newer kernels begin to read missing bytes, so the call may wait for room in the queue of the disk. Older ones need Prefetch.
 func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok, onDisk bool) {
 	if p := r.set.find(rev); p != nil {
+		attempts := r.log.attempts.Add(1)
+		defer r.log.attempts.Add(-1)
+		if attempts > mostAttempts {
+			return one, false, true
+		}
 		begin, end := p.block(rev)
 		if n := end - begin; n > mostAhead || n == 0 {
 			return one, false, false
@@ -79,6 +91,16 @@ func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok, onDisk bool) {
 	}
 	one, err := r.Read(rev)
 	return one, err == nil, false
+}
+
+// Prefetch makes the disk begin to read the record of a revision, if a segment has it. It may wait for room in the queue
+// of the disk. A later read reports errors.
+func (r *Reader) Prefetch(rev Revision) {
+	if p := r.set.find(rev); p != nil {
+		if begin, end := p.block(rev); begin < end {
+			_ = p.reads.Prefetch(begin, end-begin)
+		}
+	}
 }
 
 // Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more

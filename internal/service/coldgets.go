@@ -3,13 +3,14 @@ package service
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/rpc"
 )
 
-// A get is cold if its small record is only on the disk. The attempt to read the record from memory has made
-// the disk begin to read it. So one worker can wait for a group of cold gets, and send their replies together.
+// A get is cold if its small record is only on the disk. After a barrier, each small range that the cache cannot answer counts as cold.
+// One worker requests the records of a group of cold gets from the disk, waits once, and sends the replies together.
 
 // maxColdGroup limits a group, and so the gets that one slow read can delay.
 const maxColdGroup = 16
@@ -61,23 +62,53 @@ func (g *coldGets) start() {
 }
 
 func (g *coldGroup) start() {
-	g.service.workers.doJob(job{call: g.calls[0], others: g.calls[1:], run: g.answer})
+	g.service.getters.doJob(job{call: g.calls[0], others: g.calls[1:], run: g.answer})
 }
 
-// answer waits for the record that was requested last. By then the others are usually in memory. If one is not, its get
-// becomes a job of its own, so that the reads do not wait for each other. A call that has ended is not read.
+// answer first answers the gets with records in memory. Then it waits for the record that was requested last. By then the others are
+// usually in memory. If one is not, its get becomes a job of its own, so that the reads do not wait for each other.
 func (g *coldGroup) answer() {
-	s, last := g.service, len(g.calls)-1
-	began := g.calls[last].Now()
-	s.answerRange(g.calls[last], g.requests[last])
+	began := g.calls[0].Now()
 	var answered rpc.Batch
-	answered.Add(g.calls[last])
-	for i, c := range g.calls[:last] {
-		if r := g.requests[i]; c.Finished() || s.tryRange(c, r, true, began) != rangeHandled {
-			s.workers.enqueue(c, func() { s.answerRange(c, r) })
-		} else {
-			answered.Add(c)
+	waiting := make([]int, 0, maxColdGroup)
+	for i := range g.calls {
+		if g.try(i, began, &answered) {
+			waiting = append(waiting, i)
 		}
 	}
 	answered.Flush()
+	if len(waiting) == 0 {
+		return
+	}
+	last, others := waiting[len(waiting)-1], waiting[:len(waiting)-1]
+	g.service.answerRange(g.calls[last], g.requests[last])
+	answered.Add(g.calls[last])
+	for _, i := range others {
+		if g.try(i, began, &answered) {
+			g.separate(i)
+		}
+	}
+	answered.Flush()
+}
+
+// try reports whether get i waits for a record that is now requested from the disk. Otherwise the get is added to
+// answered, or becomes a job of its own. A call that has ended is not read.
+func (g *coldGroup) try(i int, began time.Duration, answered *rpc.Batch) (waits bool) {
+	c, outcome := g.calls[i], rangeNeedsWorker
+	if !c.Finished() {
+		outcome = g.service.tryRange(c, g.requests[i], onWorker, began)
+	}
+	switch outcome {
+	case rangeHandled:
+		answered.Add(c)
+	case rangeNeedsWorker:
+		g.separate(i)
+	}
+	return outcome == rangeIsColdGet
+}
+
+// separate makes get i a job of its own.
+func (g *coldGroup) separate(i int) {
+	s, c, r := g.service, g.calls[i], g.requests[i]
+	s.workers.enqueue(c, func() { s.answerRange(c, r) })
 }

@@ -6,6 +6,8 @@ import (
 	"net"
 	"os"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,40 +32,64 @@ const coldKeys = maxColdGroup + 4
 // of a file, and get that of an empty one.
 type uncached struct {
 	vfs.FS
-	empty *os.File
+	empty                *os.File
+	queue                sync.RWMutex // while it is locked, such reads hang
+	attempts, prefetches atomic.Int64
+	onRead               atomic.Pointer[func()] // is called in the next read that waits
 }
 
-func newUncached(t *testing.T) uncached {
+func newUncached(t *testing.T) *uncached {
 	empty, err := os.CreateTemp(t.TempDir(), "")
 	require.NoError(t, err)
 	t.Cleanup(func() { empty.Close() })
 	if _, err := unix.Preadv2(int(empty.Fd()), [][]byte{{0}}, 0, unix.RWF_NOWAIT); err != nil {
 		t.Skipf("the file system has no reads that do not wait: %v", err)
 	}
-	return uncached{vfs.NewMem(), empty}
+	return &uncached{FS: vfs.NewMem(), empty: empty}
 }
 
-func (u uncached) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+func (u *uncached) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	f, err := u.FS.Open(name, options...)
 	if err != nil {
 		return nil, err
 	}
-	return uncachedFile{f, u.empty}, nil
+	return uncachedFile{f, u}, nil
 }
 
 type uncachedFile struct {
 	vfs.File
-	empty *os.File
+	fs *uncached
 }
 
-func (f uncachedFile) Fd() uintptr { return f.empty.Fd() }
+func (f uncachedFile) Fd() uintptr {
+	f.fs.attempts.Add(1)
+	f.fs.queue.RLock()
+	defer f.fs.queue.RUnlock()
+	return f.fs.empty.Fd()
+}
+
+func (f uncachedFile) Prefetch(int64, int64) error {
+	f.fs.prefetches.Add(1)
+	return nil
+}
+
+func (f uncachedFile) ReadAt(b []byte, offset int64) (int, error) {
+	if do := f.fs.onRead.Swap(nil); do != nil {
+		(*do)()
+	}
+	return f.File.ReadAt(b, offset)
+}
 
 // coldMember is a member without a cache and without ticks. Its flushed records count as being only on the disk. Each
 // value equals its key.
-type coldMember struct{ *forgetful }
+type coldMember struct {
+	*forgetful
+	fs *uncached
+}
 
 func newColdMember(t *testing.T) coldMember {
-	m := coldMember{newForgetfulOn(t, newUncached(t), func(*Config) {})}
+	fs := newUncached(t)
+	m := coldMember{newForgetfulOn(t, fs, func(*Config) {}), fs}
 	for i := range coldKeys {
 		m.put(i)
 	}
@@ -93,10 +119,10 @@ func (m coldMember) get(conn *grpc.ClientConn, i int, serializable bool) error {
 	return err
 }
 
-// burst stops the workers, and gets all keys as one burst, each on a connection of its own. It returns when one group is
+// burst stops the getters, and gets all keys as one burst, each on a connection of its own. It returns when one group is
 // queued and another one is open.
 func (m coldMember) burst() <-chan error {
-	t, w, cold := m.t, &m.service.workers, &m.service.c.Answers.cold
+	t, w, cold := m.t, &m.service.getters, &m.service.c.Answers.cold
 	w.stop()
 	w.mu.Lock()
 	w.mu.closed = false
@@ -135,7 +161,7 @@ func TestColdGets_StartWithoutATick(t *testing.T) {
 	m = newColdMember(t)
 	results := m.burst()
 	m.service.c.Answers.Flush() // as after a barrier
-	m.service.workers.start()
+	m.service.getters.start()
 	for range coldKeys {
 		require.NoError(t, <-results)
 	}
@@ -147,7 +173,7 @@ func TestColdGets_WithSomeRecordsInMemory(t *testing.T) {
 	for i := 0; i < coldKeys; i += 2 {
 		m.put(i)
 	}
-	w := &m.service.workers
+	w := &m.service.getters
 	w.start()
 	for range coldKeys {
 		require.NoError(t, <-results)
@@ -166,7 +192,7 @@ func TestColdGets_AreAuthorizedWhenTheyAreAnswered(t *testing.T) {
 	m.apply(&pb.InternalRaftRequest{AuthUserAdd: &pb.AuthUserAddRequest{Name: "root", Options: &authpb.UserAddOptions{NoPassword: true}}})
 	m.apply(&pb.InternalRaftRequest{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}})
 	m.apply(&pb.InternalRaftRequest{AuthEnable: &pb.AuthEnableRequest{}})
-	m.service.workers.start()
+	m.service.getters.start()
 	for range coldKeys {
 		require.ErrorContains(t, <-results, errs.UserEmpty.Error())
 	}
@@ -175,7 +201,7 @@ func TestColdGets_AreAuthorizedWhenTheyAreAnswered(t *testing.T) {
 func TestColdGets_AllCallsOfARefusedGroupFail(t *testing.T) {
 	m := newColdMember(t)
 	results := m.burst()
-	w := &m.service.workers
+	w := &m.service.getters
 	w.mu.Lock()
 	w.mu.others += maxWaitingCalls
 	w.mu.Unlock()
@@ -201,8 +227,59 @@ func TestColdGets_SkipCallsThatHaveEnded(t *testing.T) {
 	}
 	group.answer()
 	require.False(t, slices.ContainsFunc(m.service.Counts().Requests, func(c RequestCounts) bool { return c.Well }), "a range was served")
-	m.service.workers.stop()
+	m.service.getters.stop()
 	for range coldKeys {
 		require.Error(t, <-results)
 	}
+}
+
+// With older kernels, a read that must not wait does not start the disk.
+func TestColdGets_RequestAllRecordsAndWaitOnce(t *testing.T) {
+	m := newColdMember(t)
+	results := m.burst()
+	require.Zero(t, m.fs.prefetches.Load(), "a request may block, so connections make none")
+	group := m.service.c.Answers.cold.open.Swap(nil)
+	var requested int64
+	m.fs.onRead.Store(new(func() {
+		requested = m.fs.prefetches.Load()
+		for i := range coldKeys { // now all records are in memory
+			m.put(i)
+		}
+	}))
+	m.service.workers.stop() // the group must answer all its gets by itself
+	group.answer()
+	require.GreaterOrEqual(t, requested, int64(len(group.calls)))
+	m.service.getters.start()
+	for range coldKeys {
+		require.NoError(t, <-results)
+	}
+}
+
+func TestColdGets_DoNotBlockTheRaftLoop(t *testing.T) {
+	m := newColdMember(t)
+	m.fs.queue.Lock()
+	resume := sync.OnceFunc(m.fs.queue.Unlock)
+	defer resume()
+	m.fs.attempts.Store(0)
+	cold := make(chan error, 1)
+	go func() { cold <- m.get(m.conn, 1, false) }()
+	require.Eventually(t, func() bool { return m.fs.attempts.Load() > 0 }, 30*time.Second, time.Millisecond)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	require.NoError(t, m.conn.Invoke(ctx, "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: []byte("absent")}, &pb.RangeResponse{}))
+	resume()
+	require.NoError(t, <-cold)
+}
+
+func TestColdGets_DoNotWaitForTheWorkersOfLongReads(t *testing.T) {
+	m := newColdMember(t)
+	m.service.workers.stop()
+	require.NoError(t, m.get(m.conn, 1, false))
+
+	m.put(8)
+	m.put(9)
+	res := &pb.RangeResponse{}
+	require.NoError(t, m.conn.Invoke(t.Context(), "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: []byte("8"), RangeEnd: []byte("a")}, res))
+	require.Len(t, res.Kvs, 2, "a small range that is in memory, but not in the cache")
 }

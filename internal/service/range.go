@@ -28,22 +28,30 @@ func (s *Service) rangeKeys(c *rpc.Call) {
 	if !r.Serializable && !s.c.Replica.CanReadLocally() {
 		kept := keepRange(&r)
 		c.Keep()
-		s.linearizable(c, func() { s.readRange(c, kept, true) }, func(err error) {
+		s.linearizable(c, func() { s.readRange(c, kept, afterBarrier) }, func(err error) {
 			s.counts.requests.of(false).Observe(0, c.Now()-c.StartTime())
 		})
 		return
 	}
-	s.readRange(c, &r, false)
+	s.readRange(c, &r, onConnection)
 }
 
-// readRange answers a range at once if all records are in memory, otherwise on a worker. If kept is
-// set, the call and the request may outlive this function.
-func (s *Service) readRange(c *rpc.Call, r *etcdserverpb.RangeRequest, kept bool) {
-	began := c.StartTime()
+// rangePlace is the goroutine that attempts a range. Except with onConnection, the call and the request are kept.
+type rangePlace int
+
+const (
+	onConnection rangePlace = iota
+	afterBarrier            // the raft loop reads no file, because even an attempt may wait for the queue of the disk
+	onWorker
+)
+
+// readRange answers a range at once if tryRange can, otherwise on a worker.
+func (s *Service) readRange(c *rpc.Call, r *etcdserverpb.RangeRequest, place rangePlace) {
+	kept, began := place != onConnection, c.StartTime()
 	if kept {
 		began = c.Now()
 	}
-	outcome := s.tryRange(c, r, kept, began)
+	outcome := s.tryRange(c, r, place, began)
 	if outcome == rangeHandled {
 		return
 	}
@@ -68,16 +76,17 @@ const (
 	rangeNeedsWorker                     // the range is too large, or some of its records are not in memory
 )
 
-// tryRange answers a range if that is quick and does not wait for the disk. kept is as for readRange. For the
-// metrics, the read has started at began, by the clock of c.
-func (s *Service) tryRange(c *rpc.Call, r *etcdserverpb.RangeRequest, kept bool, began time.Duration) rangeOutcome {
+// tryRange answers a range if that is quick and does not wait for the disk. On a worker, it requests a missing record
+// from the disk. For the metrics, the read has started at began, by the clock of c.
+func (s *Service) tryRange(c *rpc.Call, r *etcdserverpb.RangeRequest, place rangePlace, began time.Duration) rangeOutcome {
 	view := s.c.Machine.View()
 	if err := s.mayRange(view, c, r); err != nil {
 		s.counts.ranged(c, began, err)
 		fail(c, err)
 		return rangeHandled
 	}
-	var scratch mvcc.Scratch
+	kept := place != onConnection
+	scratch := mvcc.Scratch{CacheOnly: place == afterBarrier, Prefetch: place == onWorker}
 	defer scratch.Release()
 	res, ok, err := view.Keys.RangeCached(r, &scratch)
 	switch {
@@ -94,7 +103,7 @@ func (s *Service) tryRange(c *rpc.Call, r *etcdserverpb.RangeRequest, kept bool,
 			s.noteSlowRange(c, r, len(res.KVs), reply.SizeVT(), nil)
 		}
 		c.Reply(reply)
-	case scratch.OnDisk() && len(r.RangeEnd) == 0:
+	case scratch.OnDisk() && (len(r.RangeEnd) == 0 || place == afterBarrier):
 		return rangeIsColdGet
 	default:
 		return rangeNeedsWorker

@@ -107,6 +107,7 @@ type Service struct {
 	access   *access.Guard
 	lessor   *lessor.Lessor
 	workers  workers
+	getters  workers // for groups of cold gets, which must not wait behind long reads
 	raising  raising
 	decoders sync.Pool // of *pbwire.Decoder
 
@@ -157,6 +158,7 @@ func New(c Config) *Service {
 	})
 	s.answers.most, s.leaders.most, s.lists.most = maxAnswers, maxLeaders, maxLists
 	s.workers.start()
+	s.getters.start()
 	s.watches = s.startWatches()
 	s.waits.Go(s.lessor.Run)
 	s.waits.Go(s.routineKeepAlives)
@@ -174,6 +176,7 @@ func (s *Service) Close() {
 	close(s.stop)
 	s.watches.close()
 	s.waits.Wait()
+	s.getters.stop() // first, because they pass calls to the workers
 	s.workers.stop()
 }
 

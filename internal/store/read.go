@@ -56,6 +56,17 @@ func (r *reader) RecordAtOnce(rev Revision, buf []byte) (record []byte, onDisk b
 	return append(buf, one.Value...), false
 }
 
+// Prefetch is segment.Reader.Prefetch. It does nothing if the store cannot be read any more.
+func (r *reader) Prefetch(rev Revision) {
+	if r.enter() != nil {
+		return
+	}
+	defer r.leave()
+	records := r.records.NewReader()
+	defer records.Close()
+	records.Prefetch(rev)
+}
+
 func (r *reader) record(rev Revision, buf []byte) (value []byte, tombstone bool, err error) {
 	inEngine := r.inEngine.Load()
 	for {
