@@ -92,6 +92,15 @@ crash: build ## kill -9 a loaded member, ROUNDS times, and look for lost writes
 full: build ## fill a member's disk, kill it, free space again
 	CRASH_FULL_DISK=1 $(GO) test ./test/crash -run Fill -count=1 -v -timeout 20m
 
+FILESYSTEMS ?= xfs btrfs
+.PHONY: filesystems
+filesystems: build ## the tests of the storage, and ROUNDS kills of a loaded member, on each of FILESYSTEMS; needs root
+	./scripts/deps filesystems
+	@set -e; for type in $(FILESYSTEMS); do echo "== $$type"; \
+		CRASH_ROUNDS=$(ROUNDS) ./scripts/filesystem $$type $(GO) test -count=1 -timeout 2h ./test/crash \
+			$(addprefix ./internal/,archive datadir segment space store unlink wal); \
+	done
+
 ARCHIVE_KILLS ?= 1000
 archive: build ## kill -9 a loaded member ARCHIVE_KILLS times, and compare random revisions from its archive with what clients saw
 	ARCHIVE_KILLS=$(ARCHIVE_KILLS) $(GO) test ./test/backup -run Archive -count=1 -v -timeout 3h
