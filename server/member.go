@@ -19,6 +19,7 @@ import (
 	"etcd.alt/internal/auth/password"
 	"etcd.alt/internal/lessor"
 	"etcd.alt/internal/metrics"
+	"etcd.alt/internal/processors"
 	"etcd.alt/internal/replica"
 	"etcd.alt/internal/rpc"
 	"etcd.alt/internal/service"
@@ -53,7 +54,8 @@ type Member struct {
 	leases    *lessor.Clock
 	users     *access.Users
 	passwords *password.Keeper
-	audit     *audit.Log // nil for none
+	activity  processors.Activity // inline calls of clients, and applied entries
+	audit     *audit.Log          // nil for none
 	state     *state.State
 	hashes    hashQueue
 	replica   *replica.Replica

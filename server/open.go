@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
 	"etcd.alt/internal/access"
@@ -92,9 +93,13 @@ func (m *Member) openState(ctx context.Context) error {
 		OnLogins:         m.users.OnLogins,
 		RoomToDefragment: m.roomBy((*space.Watch).AdmitDefragment),
 		AroundDefragment: m.defragment,
-		Applied:          m.archiveEntries,
-		Installed:        m.archiveInstalled,
-		Failed:           func(err error) { m.logger.Warn("failed to delete files of a snapshot", zap.Error(err)) },
+		PaceBackup:       func() func() { return whileActive(&m.activity, pace()) },
+		Applied: func(entries []*raftpb.Entry) {
+			m.activity.Note() // a follower takes part in writes without having clients
+			m.archiveEntries(entries)
+		},
+		Installed: m.archiveInstalled,
+		Failed:    func(err error) { m.logger.Warn("failed to delete files of a snapshot", zap.Error(err)) },
 	}
 	if c.ArchiveDir == "" && !c.RepairCorruption { // both may need earlier entries
 		o.Data.KeptEntries = replica.KeptEntries

@@ -38,3 +38,12 @@ func paceOn(n int) (rest func()) {
 		}
 	}
 }
+
+// whileActive returns a function that calls rest only if a request was noted a moment ago.
+func whileActive(requests *processors.Activity, rest func()) func() {
+	return func() {
+		if requests.Recent(time.Now()) {
+			rest()
+		}
+	}
+}

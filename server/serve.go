@@ -41,6 +41,7 @@ func (m *Member) serve() error {
 		Web:      web.Client(m.service, served),
 		Latency:  extensive,
 		OnBurstHandled: func() {
+			m.activity.Note()
 			m.passwords.GiveWay()
 			m.service.Kick()
 		},

@@ -28,8 +28,8 @@ func (s *State) Backup(ctx context.Context) (*Backup, error) {
 		return nil, err
 	}
 	var rest func()
-	if s.options.Data.Pace != nil {
-		rest = s.options.Data.Pace()
+	if s.options.PaceBackup != nil {
+		rest = s.options.PaceBackup()
 	}
 	file, err := backup.NewPaced(s.Data.CopyContext(), c.Store, rest)
 	if err != nil {

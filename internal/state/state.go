@@ -44,6 +44,8 @@ type Options struct {
 	Watch watch.Options
 	// Failed, if set, is called with errors that are not fatal: files that could not be deleted.
 	Failed func(error)
+	// PaceBackup, if set, replaces Data.Pace while the file of a backup is planned and written.
+	PaceBackup func() (rest func())
 	// RoomToDefragment, if set, returns an error if the disk has no room to rewrite that many bytes.
 	RoomToDefragment func(bytes int64) error
 	// AroundDefragment, if set, runs each defragmentation: it calls defragment once and
@@ -72,6 +74,9 @@ func Open(o Options) (*State, error) { return OpenContext(context.Background(), 
 func OpenContext(ctx context.Context, o Options) (*State, error) {
 	if o.Failed == nil {
 		o.Failed = func(error) {}
+	}
+	if o.PaceBackup == nil {
+		o.PaceBackup = o.Data.Pace
 	}
 	if o.AroundDefragment == nil {
 		o.AroundDefragment = func(defragment func() error) error { return defragment() }

@@ -71,7 +71,7 @@ type Keeper struct {
 		raised   bool          // lendProcessors runs
 		round    time.Duration // the usual time of one of the 2^cost rounds of a hash
 	}
-	requests activity
+	requests processors.Activity
 	stop     chan struct{} // closed by Close
 	lending  sync.WaitGroup
 }
@@ -182,7 +182,7 @@ func (k *Keeper) affordable(hash []byte, most int) bool {
 
 // GiveWay is called when the member handles reads or writes. For about 20 ms, hashes then leave more
 // of the CPU to other threads. It is cheap, and never blocks.
-func (k *Keeper) GiveWay() { k.requests.note() }
+func (k *Keeper) GiveWay() { k.requests.Note() }
 
 // pause returns the function that is called after each round of a hash. It yields the CPU, and
 // returns an error if ctx has ended or the Keeper is closed.
@@ -261,7 +261,7 @@ const suspectShare = 4
 // admit lets calls of the queue compute, up to Parallel. k.mu is held.
 func (k *Keeper) admit() {
 	for k.mu.queue.len() > 0 && k.mu.running < k.options.Parallel && !k.closed() {
-		w := k.mu.queue.pop(k.mu.suspects < max(1, k.options.Parallel/suspectShare) || !k.requests.recent(time.Now()))
+		w := k.mu.queue.pop(k.mu.suspects < max(1, k.options.Parallel/suspectShare) || !k.requests.Recent(time.Now()))
 		if w == nil {
 			break // the release of a running suspect calls admit again
 		}

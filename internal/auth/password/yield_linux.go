@@ -3,6 +3,8 @@ package password
 import (
 	"syscall"
 	"time"
+
+	"etcd.alt/internal/processors"
 )
 
 // share divides the number of processors to give the default of Options.Parallel.
@@ -42,12 +44,12 @@ type yields struct {
 //
 // Lowering the thread's priority would also let others run first, but could stall the whole member:
 // on a busy machine a thread of the lowest priority does not run for up to a second.
-func (y *yields) yield(requests *activity) {
+func (y *yields) yield(requests *processors.Activity) {
 	began := time.Now()
 	if began.Before(y.next) {
 		return
 	}
-	busy := requests.recent(began)
+	busy := requests.Recent(began)
 	if !busy && began.Sub(y.last) < quietSpan {
 		return
 	}

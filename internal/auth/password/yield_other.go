@@ -2,7 +2,11 @@
 
 package password
 
-import "runtime"
+import (
+	"runtime"
+
+	"etcd.alt/internal/processors"
+)
 
 // share divides the number of processors to give the default of Options.Parallel.
 const share = 4
@@ -11,4 +15,4 @@ const share = 4
 type yields struct{}
 
 // yield lets other goroutines run first. It does not yield the CPU to other threads.
-func (*yields) yield(*activity) { runtime.Gosched() }
+func (*yields) yield(*processors.Activity) { runtime.Gosched() }
