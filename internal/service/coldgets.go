@@ -107,8 +107,8 @@ func (g *coldGroup) try(i int, began time.Duration, answered *rpc.Batch) (waits 
 	return outcome == rangeIsColdGet
 }
 
-// separate makes get i a job of its own.
+// separate makes get i a job of its own. If too many jobs wait, the get fails.
 func (g *coldGroup) separate(i int) {
 	s, c, r := g.service, g.calls[i], g.requests[i]
-	s.workers.enqueue(c, func() { s.answerRange(c, r) })
+	s.workers.do(c, func() { s.answerRange(c, r) })
 }

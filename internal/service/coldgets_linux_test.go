@@ -283,3 +283,13 @@ func TestColdGets_DoNotWaitForTheWorkersOfLongReads(t *testing.T) {
 	require.NoError(t, m.conn.Invoke(t.Context(), "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: []byte("8"), RangeEnd: []byte("a")}, res))
 	require.Len(t, res.Kvs, 2, "a small range that is in memory, but not in the cache")
 }
+
+func TestColdGets_KeepTheLimitOfTheOtherWorkers(t *testing.T) {
+	m := newColdMember(t)
+	w := &m.service.workers
+	w.mu.Lock()
+	w.mu.others += maxWaitingCalls
+	w.mu.Unlock()
+	err := m.conn.Invoke(t.Context(), "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: []byte("8"), RangeEnd: []byte("a")}, &pb.RangeResponse{})
+	require.ErrorContains(t, err, errs.TooManyRequests.Error())
+}
