@@ -90,34 +90,11 @@ func (p *part) read(b []byte, offset int64) error {
 	return p.readAndWait(b, offset)
 }
 
-// scanAhead is how many bytes a scan requests from the disk beyond those that it waits for. With one request at a time, a scan
-// gets a small share of a disk that is busy with writes. Far more would delay the syncs of the raft log.
-const scanAhead = 1 << 20
-
-// readOn is like read, for a reader that will need the following bytes, too. If it must wait for the disk, it also requests those.
-func (p *part) readOn(b []byte, offset int64) error {
-	switch ok, onDisk := readAtOnce(p.reads, b, offset); {
-	case ok:
-		return nil
-	case onDisk:
-		// The kernel may shorten a larger request.
-		for at, end := offset, min(offset+int64(len(b))+scanAhead, p.end); at < end; at += mostAhead {
-			_ = p.reads.Prefetch(at, min(mostAhead, end-at)) // the later read reports errors
-		}
+// request makes the disk begin to read the bytes from begin to end. The later read reports errors.
+func (p *part) request(begin, end int64) {
+	for ; begin < end; begin += mostAhead { // the kernel may shorten a larger request
+		_ = p.reads.Prefetch(begin, min(mostAhead, end-begin))
 	}
-	return p.readAndWait(b, offset)
-}
-
-// readOrRequest is like read. If the kernel lacks some of the bytes, it makes the disk begin to read them, and returns ErrRequested.
-func (p *part) readOrRequest(b []byte, offset int64) error {
-	switch ok, onDisk := readAtOnce(p.reads, b, offset); {
-	case ok:
-		return nil
-	case onDisk:
-		_ = p.reads.Prefetch(offset, int64(len(b))) // the later read reports errors
-		return ErrRequested
-	}
-	return p.readAndWait(b, offset)
 }
 
 func (p *part) readAndWait(b []byte, offset int64) error {

@@ -48,8 +48,9 @@ type Log struct {
 		late     []Dropped // dropped records that are in the tail, or may be in the segment that Adopt is writing
 		adopting bool
 	}
-	pending  atomic.Int64 // bytes of the tail
-	attempts atomic.Int64 // calls of ReadAtOnce that read a file now
+	pending  atomic.Int64  // bytes of the tail
+	attempts atomic.Int64  // calls of ReadAtOnce that read a file now
+	waits    atomic.Uint64 // see Waits
 	counted  atomic.Bool
 	total    struct { // since New
 		appended, flushed atomic.Uint64 // records

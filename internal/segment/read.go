@@ -93,15 +93,38 @@ func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok, onDisk bool) {
 	return one, err == nil, false
 }
 
-// Prefetch makes the disk begin to read the record of a revision, if a segment has it. It may wait for room in the queue
-// of the disk. A later read reports errors.
-func (r *Reader) Prefetch(rev Revision) {
-	if p := r.set.find(rev); p != nil {
-		if begin, end := p.block(rev); begin < end {
-			_ = p.reads.Prefetch(begin, end-begin)
+// mostPrefetched limits the bytes of one call of Prefetch. The block of a small record may end with a large one.
+const mostPrefetched = 2 * scanAhead
+
+// Prefetch makes the disk begin to read the records of ascending revisions, as far as segments have them. Neighbours share
+// a request. It may wait for room in the queue of the disk. A later read reports errors.
+func (r *Reader) Prefetch(revs ...Revision) {
+	var open *part // its bytes from begin to end are not requested yet
+	var begin, end, done int64
+	flush := func() {
+		if open != nil {
+			open.request(begin, end)
+			done += end - begin
 		}
 	}
+	for _, rev := range revs {
+		p := r.set.find(rev)
+		if p == nil || done+end-begin >= mostPrefetched {
+			continue
+		}
+		from, to := p.block(rev)
+		if p != open || from > end+leastSkipped {
+			flush()
+			open, begin = p, from
+		}
+		end = to
+	}
+	flush()
 }
+
+// Waits returns how often a read of a single record has waited for the disk. Scans and the readers that use Request do not
+// count. It stays 0 if the kernel or the file system does not report such waits.
+func (l *Log) Waits() uint64 { return l.waits.Load() }
 
 // Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more
 // may or may not be found. Errors: ErrNotFound, a DamageError.
@@ -202,38 +225,64 @@ var errSum = errors.New("a record's checksum is wrong")
 // load returns the bytes of a part from begin to end. It reads ahead as long as successive calls ask for
 // nearby blocks in ascending order. Unless wait is set, it may return ErrRequested.
 func (r *Reader) load(p *part, begin, end int64, wait bool) ([]byte, error) {
-	if r.part != nil && r.part.file == p.file && begin >= r.begin && end <= r.begin+int64(len(r.buf)) {
-		if !r.requested {
-			return r.buf[begin-r.begin : end-r.begin], nil
-		}
-		if !wait {
-			return nil, ErrRequested
-		}
-	}
-	if r.part != nil && r.part.file == p.file && begin >= r.begin && begin <= r.begin+int64(len(r.buf))+firstAhead {
-		r.ahead = min(max(2*r.ahead, firstAhead), mostAhead)
-	} else {
+	follows := r.part != nil && r.part.file == p.file && begin >= r.begin
+	switch known := r.begin + int64(len(r.buf)); {
+	case !follows || begin > known+firstAhead:
 		r.ahead = 0
-	}
-	n := min(max(end-begin, r.ahead), p.end-begin)
-	if int64(cap(r.buf)) < n {
-		r.buf = make([]byte, n)
-	}
-	r.part, r.begin, r.buf = p, begin, r.buf[:n]
-	var err error
-	switch {
+		r.place(p, begin, end)
+	case end > known:
+		r.ahead = min(max(2*r.ahead, firstAhead), mostAhead)
+		r.place(p, begin, end)
+	case !r.requested:
+		return r.buf[begin-r.begin : end-r.begin], nil
 	case !wait:
-		err = p.readOrRequest(r.buf, begin)
-	case r.ahead > 0 && n >= leastScanned && !r.listing:
-		err = p.readOn(r.buf, begin)
-	default:
-		err = p.read(r.buf, begin)
+		return nil, ErrRequested
 	}
+	err := r.fill(end-r.begin, wait)
 	if r.requested = errors.Is(err, ErrRequested); err == nil {
-		return r.buf[:end-begin], nil
+		return r.buf[begin-r.begin : end-r.begin], nil
 	}
 	if !r.requested {
 		r.part = nil
 	}
 	return nil, err
+}
+
+// place prepares the buffer for the bytes of a part from begin to end, and for those that are read ahead.
+func (r *Reader) place(p *part, begin, end int64) {
+	n := min(max(end-begin, r.ahead), p.end-begin)
+	if int64(cap(r.buf)) < n {
+		r.buf = make([]byte, n)
+	}
+	r.part, r.begin, r.buf = p, begin, r.buf[:n]
+}
+
+// scanAhead is how many bytes a scan requests from the disk beyond those that it waits for. With one request at a time, a scan
+// gets a small share of a disk that is busy with writes. Far more would delay the syncs of the raft log.
+const scanAhead = 1 << 20
+
+// fill fills the buffer. If only the needed bytes at its beginning are in memory, it may shorten the buffer to these.
+// Unless wait is set, it may return ErrRequested.
+func (r *Reader) fill(needed int64, wait bool) error {
+	p, n := r.part, int64(len(r.buf))
+	switch ok, onDisk := readAtOnce(p.reads, r.buf, r.begin); {
+	case ok:
+		return nil
+	case !onDisk:
+	case !wait:
+		p.request(r.begin, r.begin+n)
+		return ErrRequested
+	case r.listing:
+	case r.ahead > 0 && n >= leastScanned:
+		p.request(r.begin, min(r.begin+n+scanAhead, p.end))
+	default:
+		if needed < n {
+			if ok, _ := readAtOnce(p.reads, r.buf[:needed], r.begin); ok {
+				r.buf = r.buf[:needed]
+				return nil
+			}
+		}
+		r.log.waits.Add(1)
+	}
+	return p.readAndWait(r.buf, r.begin)
 }

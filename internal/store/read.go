@@ -57,15 +57,18 @@ func (r *reader) RecordAtOnce(rev Revision, buf []byte) (record []byte, onDisk b
 }
 
 // Prefetch is segment.Reader.Prefetch. It does nothing if the store cannot be read any more.
-func (r *reader) Prefetch(rev Revision) {
+func (r *reader) Prefetch(revs ...Revision) {
 	if r.enter() != nil {
 		return
 	}
 	defer r.leave()
 	records := r.records.NewReader()
 	defer records.Close()
-	records.Prefetch(rev)
+	records.Prefetch(revs...)
 }
+
+// Waits is segment.Log.Waits.
+func (r *reader) Waits() uint64 { return r.records.Waits() }
 
 func (r *reader) record(rev Revision, buf []byte) (value []byte, tombstone bool, err error) {
 	inEngine := r.inEngine.Load()
