@@ -6,6 +6,7 @@ import (
 	"testing"
 	"weak"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -18,18 +19,24 @@ import (
 
 // emptyMachine returns a machine, and a function that applies one request to it.
 func emptyMachine(t *testing.T) (*Machine, func(*etcdserverpb.InternalRaftRequest) *Result) {
-	s, err := store.Open(store.Options{FS: disk.New(), Dir: "store"})
+	m := machineOn(t, disk.New())
+	return m, func(r *etcdserverpb.InternalRaftRequest) *Result {
+		a := answerTo(t, m, r)
+		require.NoError(t, a.Err)
+		return a.Result
+	}
+}
+
+// machineOn returns an empty machine without a cache.
+func machineOn(t *testing.T, fs vfs.FS) *Machine {
+	s, err := store.Open(store.Options{FS: fs, Dir: "store"})
 	require.NoError(t, err)
 	t.Cleanup(func() { s.Close() })
 	u, err := mvcc.Load(s, 1, 1)
 	require.NoError(t, err)
 	m, err := New(s, u, Options{MaxLearners: 1})
 	require.NoError(t, err)
-	return m, func(r *etcdserverpb.InternalRaftRequest) *Result {
-		a := answerTo(t, m, r)
-		require.NoError(t, a.Err)
-		return a.Result
-	}
+	return m
 }
 
 // answerTo applies a request as the next entry.

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -232,7 +233,9 @@ func (m *Machine) Apply(entries []*raftpb.Entry, wanted func(id uint64) bool) (*
 	e := &m.effects
 	clear(e.Answers)
 	*e = Effects{Answers: e.Answers[:0]}
-	for _, entry := range entries {
+	ahead := m.keys.ReadAhead()
+	for i, entry := range entries {
+		ahead.Before(i, len(entries), func(w *mvcc.Window, step int) { m.forecastEntry(w, entries[step], wanted) })
 		switch {
 		case entry.GetType() == raftpb.EntryConfChange:
 			c, err := m.applyChange(entry, wanted)
@@ -295,10 +298,7 @@ func (m *Machine) applyRequest(e *raftpb.Entry, wanted func(uint64) bool) error 
 		}
 		return fmt.Errorf("decode: %w", err)
 	}
-	id := r.ID
-	if id == 0 {
-		id = r.Header.GetID()
-	}
+	id := requestID(r)
 	var room *mvcc.Room // for the answer, if it is wanted
 	if wanted(id) {
 		m.room = mvcc.NewRoom()
@@ -327,6 +327,9 @@ func (m *Machine) applyRequest(e *raftpb.Entry, wanted func(uint64) bool) error 
 	}
 	return nil
 }
+
+// requestID returns the ID by which a member finds the caller of a request.
+func requestID(r *etcdserverpb.InternalRaftRequest) uint64 { return cmp.Or(r.ID, r.Header.GetID()) }
 
 // answer records the result of a request. With an error there is no result.
 func (m *Machine) answer(id uint64, res *Result, err error) {

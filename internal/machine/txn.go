@@ -65,8 +65,9 @@ func ReadTxn(v *mvcc.View, r *etcdserverpb.TxnRequest, budget int, wanted func()
 			return nil, err
 		}
 	}
-	room := mvcc.NewRoom()
+	room, ahead := mvcc.NewRoom(), v.ReadAhead()
 	for i, op := range p.ops {
+		ahead.Before(i, len(p.ops), func(w *mvcc.Window, step int) { newForecast(w, v, &room).op(p.ops[step]) })
 		o := &res.Ops[i]
 		o.Kind, o.Revision = Range, v.Revision
 		o.Range, err = v.Read(op.GetRequestRange(), &room, &budget)
@@ -77,6 +78,7 @@ func ReadTxn(v *mvcc.View, r *etcdserverpb.TxnRequest, budget int, wanted func()
 			return nil, err
 		}
 	}
+	mvcc.Prefetch(res.Listings())
 	return res, nil
 }
 
@@ -87,7 +89,9 @@ func always() error { return nil }
 // branch that it takes, in one view. wanted is as for ReadTxn.
 func choose(v *mvcc.View, r *etcdserverpb.TxnRequest, wanted func() error) (*path, error) {
 	p := &path{succeeded: true}
-	for _, c := range r.Compare {
+	ahead := v.ReadAhead()
+	for i, c := range r.Compare {
+		ahead.Before(i, len(r.Compare), func(w *mvcc.Window, step int) { newForecast(w, v, nil).compare(r.Compare[step]) })
 		ok, err := compare(v, c, wanted)
 		if err != nil {
 			return nil, err
@@ -101,8 +105,10 @@ func choose(v *mvcc.View, r *etcdserverpb.TxnRequest, wanted func() error) (*pat
 	if !p.succeeded {
 		p.ops = r.Failure
 	}
+	ahead = v.ReadAhead()
 	for i, op := range p.ops {
 		if t := op.GetRequestTxn(); t != nil {
+			ahead.Before(i, len(p.ops), func(w *mvcc.Window, step int) { newForecast(w, v, nil).txn(p.ops[step].GetRequestTxn()) })
 			n, err := choose(v, t, wanted)
 			if err != nil {
 				return nil, err
@@ -148,7 +154,9 @@ func (m *Machine) checkPath(now *mvcc.View, p *path, gone *mvcc.Ranges) error {
 func (m *Machine) run(p *path, room *mvcc.Room, res *TxnResult) error {
 	res.Succeeded = p.succeeded
 	res.Ops = make([]OpResult, len(p.ops))
+	ahead := m.keys.ReadAhead()
 	for i, op := range p.ops {
+		ahead.Before(i, len(p.ops), func(w *mvcc.Window, step int) { newForecast(w, m.keys.Now(), room).op(p.ops[step]) })
 		o := &res.Ops[i]
 		var err error
 		switch {
@@ -176,28 +184,24 @@ func (m *Machine) run(p *path, room *mvcc.Room, res *TxnResult) error {
 }
 
 // compare evaluates a comparison. A comparison of a range must hold for each of its keys. An
-// empty range counts as one key that does not exist. For a range, compare calls wanted at the first key, and before it reads a value.
+// empty range counts as one key that does not exist. For a range, compare calls wanted at the first key, and after it has read a value.
 func compare(v *mvcc.View, c *etcdserverpb.Compare, wanted func() error) (bool, error) {
 	holds, none := true, true
-	var unwanted error
-	err := v.Each(c.Key, c.RangeEnd, func(s mvcc.State) (bool, error) {
+	var err, unwanted error
+	check := func(s mvcc.State, value []byte) bool {
 		if len(c.RangeEnd) > 0 && (none || c.Target == etcdserverpb.Compare_VALUE) {
 			if unwanted = wanted(); unwanted != nil {
-				return false, nil
+				return false
 			}
 		}
-		none = false
-		var value []byte
-		if c.Target == etcdserverpb.Compare_VALUE {
-			record, err := s.Record()
-			if err != nil {
-				return false, err
-			}
-			value = mvcc.Value(record)
-		}
-		holds = compareState(c, s, value)
-		return holds, nil
-	})
+		none, holds = false, compareState(c, s, value)
+		return holds
+	}
+	if c.Target == etcdserverpb.Compare_VALUE {
+		err = v.EachValue(c.Key, c.RangeEnd, func(value []byte) bool { return check(mvcc.State{}, value) })
+	} else {
+		err = v.Each(c.Key, c.RangeEnd, func(s mvcc.State) bool { return check(s, nil) })
+	}
 	if err != nil {
 		return false, onDisk(err)
 	}

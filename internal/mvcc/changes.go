@@ -38,7 +38,7 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 		if r.Main > c.Revision.Main && (!more || bytes <= 0) {
 			return r.Main, nil
 		}
-		key, err := keyAt(records)
+		key, _, err := changeAt(records)
 		if err != nil {
 			return 0, fmt.Errorf("mvcc: change %v: %w", r, err)
 		}
@@ -87,14 +87,15 @@ func (v *View) QuietUntil(key, end []byte, from int64, steps int) (next int64, l
 	return next, left
 }
 
-// keyAt returns the key of the record at a cursor, from its entry. It is valid until the cursor moves.
-func keyAt(records *store.Records) (key []byte, err error) {
+// changeAt returns the key and the size of the record at a cursor, from its entry. The key is valid until the cursor moves.
+// The size of a tombstone is 0.
+func changeAt(records *store.Records) (key []byte, size int, err error) {
 	entry, err := records.Entry()
 	if err != nil || records.Tombstone() {
-		return entry, err
+		return entry, 0, err
 	}
-	_, key, err = parseEntry(entry)
-	return key, err
+	e, key, err := parseEntry(entry)
+	return key, int(e.size), err
 }
 
 // Creates reports whether the change has created the key.

@@ -222,7 +222,7 @@ func (u *Update) records(list []found, room *Room) (r Records, err error) {
 		}
 	}
 	*room = left
-	if _, err := fill(list, u.keyspace.load); err != nil {
+	if _, err := fill(list, u.keyspace.load, u.ReadAhead()); err != nil {
 		return r, err
 	}
 	for _, f := range list {

@@ -212,7 +212,7 @@ func (l *Listing) measure(budget int) error {
 			return errs.TooManyRequests
 		}
 		// Unlike other lists, this one holds all its values. Through the cache, concurrent lists share them.
-		if _, err := fill(l.list, v.keyspace.load); err != nil {
+		if _, err := fill(l.list, v.keyspace.load, v.ReadAhead()); err != nil {
 			return err
 		}
 	}

@@ -55,7 +55,7 @@ func TestList_WithALimitKeepsFewKeys(t *testing.T) {
 func TestEach_CopiesNoKeys(t *testing.T) {
 	view, visited := viewOfKeys(t, 10_000), 0
 	allocations := testing.AllocsPerRun(1, func() {
-		require.NoError(t, view.Each([]byte{0}, []byte{0}, func(State) (bool, error) { visited++; return false, nil }))
+		require.NoError(t, view.Each([]byte{0}, []byte{0}, func(State) bool { visited++; return false }))
 	})
 	require.Equal(t, 2, visited, "AllocsPerRun has a run to warm up")
 	require.Less(t, allocations, 3.0)

@@ -82,7 +82,7 @@ type Result struct {
 // Range answers a request. It may read the disk. Errors: errs.Compacted, errs.FutureRev, errs.InvalidSortOption,
 // ErrStale, or a failure of the store.
 func (v *View) Range(r *etcdserverpb.RangeRequest) (Result, error) {
-	res, _, err := v.read(r, v.keyspace.load)
+	res, _, err := v.read(r, v.keyspace.load, v.ReadAhead())
 	if err := v.fresh(r.Revision); err != nil {
 		return Result{}, err
 	}
@@ -120,7 +120,7 @@ func (v *View) RangeCached(r *etcdserverpb.RangeRequest, s *Scratch) (Result, bo
 			return Result{}, false, nil
 		}
 	}
-	res, ok, err := v.read(r, func(ver *version) ([]byte, error) { return v.keyspace.atOnce(ver, s), nil })
+	res, ok, err := v.read(r, func(ver *version) ([]byte, error) { return v.keyspace.atOnce(ver, s), nil }, ReadAhead{})
 	if err := v.fresh(r.Revision); err != nil {
 		return Result{}, true, err
 	}
@@ -201,22 +201,33 @@ func (v *View) At(revision int64) (int64, error) {
 // key that does not exist.
 type State struct {
 	Create, Mod, Version, Lease int64
-
-	version  *version
-	keyspace *Keyspace
 }
 
-// Record returns the key's encoded KeyValue.
-func (s State) Record() ([]byte, error) { return s.keyspace.load(s.version) }
-
-// Each calls fn for the state of each live key of a range, in key order, until
-// fn returns false or an error.
-func (v *View) Each(key, end []byte, fn func(State) (bool, error)) error {
-	var err error
-	v.eachLive(newSpan(key, end), v.Revision, func(f found) (more bool) {
+// Each calls fn for the state of each live key of a range, in key order, until fn returns false. It may return ErrStale.
+func (v *View) Each(key, end []byte, fn func(State) bool) error {
+	v.eachLive(newSpan(key, end), v.Revision, func(f found) bool {
 		ver := f.version
-		more, err = fn(State{Create: ver.create, Mod: ver.main, Version: ver.count, Lease: ver.lease(), version: ver, keyspace: v.keyspace})
-		return more && err == nil
+		return fn(State{Create: ver.create, Mod: ver.main, Version: ver.count, Lease: ver.lease()})
+	})
+	return v.fresh(0)
+}
+
+// EachValue is like Each, with the values of the keys. It may read the disk.
+func (v *View) EachValue(key, end []byte, fn func(value []byte) bool) error {
+	var err error
+	ahead, requested := v.ReadAhead(), 0
+	rest := newSpan(key, end)
+	v.eachLive(rest, v.Revision, func(f found) bool {
+		if requested--; requested <= 0 && ahead.waited() {
+			var w Window
+			rest.lo = f.key
+			v.eachLive(rest, v.Revision, func(f found) bool { return w.add(f.version) })
+			w.request(v.keyspace.store)
+			requested = w.visits
+		}
+		var record []byte
+		record, err = v.keyspace.load(f.version)
+		return err == nil && fn(Value(record))
 	})
 	if err != nil {
 		return errors.Join(v.fresh(0), err)
@@ -251,7 +262,7 @@ type found struct {
 type loader func(*version) ([]byte, error)
 
 // read is like Range, with a loader. It returns false if the loader returned nil for a record.
-func (v *View) read(r *etcdserverpb.RangeRequest, load loader) (Result, bool, error) {
+func (v *View) read(r *etcdserverpb.RangeRequest, load loader, ahead ReadAhead) (Result, bool, error) {
 	if err := checkSort(r); err != nil {
 		return Result{}, true, err
 	}
@@ -276,7 +287,7 @@ func (v *View) read(r *etcdserverpb.RangeRequest, load loader) (Result, bool, er
 	}
 	byValue := r.SortTarget == etcdserverpb.RangeRequest_VALUE
 	if byValue {
-		if ok, err := fill(list, load); !ok || err != nil {
+		if ok, err := fill(list, load, ahead); !ok || err != nil {
 			return Result{}, ok, err
 		}
 	}
@@ -288,7 +299,7 @@ func (v *View) read(r *etcdserverpb.RangeRequest, load loader) (Result, bool, er
 	case r.KeysOnly:
 		stripValues(list, byValue)
 	case !byValue:
-		if ok, err := fill(list, load); !ok || err != nil {
+		if ok, err := fill(list, load, ahead); !ok || err != nil {
 			return Result{}, ok, err
 		}
 	}
@@ -309,7 +320,7 @@ func (v *View) readOne(r *etcdserverpb.RangeRequest, rev int64, load loader) (Re
 	if r.KeysOnly && r.SortTarget != etcdserverpb.RangeRequest_VALUE {
 		stripValues(list[:], false)
 	} else {
-		if ok, err := fill(list[:], load); !ok || err != nil {
+		if ok, err := fill(list[:], load, ReadAhead{}); !ok || err != nil {
 			return Result{}, ok, err
 		}
 		if r.KeysOnly {
@@ -319,8 +330,9 @@ func (v *View) readOne(r *etcdserverpb.RangeRequest, rev int64, load loader) (Re
 	return Result{KVs: [][]byte{list[0].kv}, Count: 1}, true, nil
 }
 
-func fill(list []found, load loader) (bool, error) {
+func fill(list []found, load loader, ahead ReadAhead) (bool, error) {
 	for i := range list {
+		ahead.Before(i, len(list), func(w *Window, step int) { w.add(list[step].version) })
 		kv, err := load(list[i].version)
 		if err != nil {
 			return true, fmt.Errorf("mvcc: value of revision %d.%d: %w", list[i].version.main, list[i].version.revision().Sub, err)

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"errors"
+	"slices"
 
 	"etcd.alt/internal/mvcc"
 )
@@ -21,8 +22,9 @@ type finding struct {
 	index *index
 	bytes int // size of the records of the events found so far, with the previous ones
 
-	view *mvcc.View
-	from int64
+	view  *mvcc.View
+	from  int64
+	ahead mvcc.HistoryAhead
 	// recent is set for every second slice. See start.
 	recent bool
 	dense  bool            // the watchers in list have too many keys or changes for searchSteps
@@ -104,6 +106,7 @@ func (f *finding) read(most int) (next int64, err error) {
 		groups = f.index.groups(groups[:0], key)
 		return len(groups) > 0 && failed == nil
 	}
+	f.ahead.Begin(f.view)
 	next, err = f.changes(watched, func(change *mvcc.Change) bool {
 		c, known = change, false
 		for _, g := range groups {
@@ -112,12 +115,21 @@ func (f *finding) read(most int) (next int64, err error) {
 			}
 		}
 		failed = f.complete(c, known)
+		f.ahead.After(f.view, c, f.reads)
 		if len(b.matches) > most && len(f.list) > 1 {
 			failed = errTooMuch
 		}
 		return f.bytes < sliceBytes && failed == nil
 	})
 	return next, errors.Join(failed, err)
+}
+
+// reads reports whether a slice reads the record of a change of a key, and probably the previous one.
+func (f *finding) reads(key string) (record, previous bool) {
+	groups := f.index.groups(nil, key)
+	return len(groups) > 0, slices.ContainsFunc(groups, func(g *group) bool {
+		return slices.ContainsFunc(g.watchers, func(w *watcher) bool { return w.prev })
+	})
 }
 
 // searchSteps limits the steps in the index with which a slice begins. Reading a single revision counts as seekSteps.

@@ -1,0 +1,3 @@
+// Package colddisk provides a file system that counts how often reads of records would wait for a disk, without a clock.
+// It needs Linux.
+package colddisk
