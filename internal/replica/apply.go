@@ -29,14 +29,46 @@ func (r *Core) unbounded(entries []*raftpb.Entry) bool {
 	})
 }
 
-// ApplyEntries is the apply stage: it applies a task and reports to the inbox.
-func (r *Core) ApplyEntries(a *raft.Apply) {
-	o := r.apply(a)
-	if o.err == nil {
-		o.err = r.tendState(a)
-		r.applyFailed = o.err
+// ApplyEntries is the apply stage: it applies successive tasks and reports each to the inbox. Small tasks are applied
+// together, so that they share a commit and their waits for the disk. Otherwise a slow stage would stay slow: it would answer
+// clients one by one, and so get a task for each.
+func (r *Core) ApplyEntries(tasks ...*raft.Apply) {
+	for len(tasks) > 0 {
+		entries, n := join(tasks)
+		o := r.apply(entries)
+		if o.err == nil {
+			o.err = r.tendState(entries)
+			r.applyFailed = o.err
+		}
+		for _, a := range tasks[:n] {
+			r.inbox.putApplied(finished{a, o})
+		}
+		tasks = tasks[n:]
 	}
-	r.inbox.putApplied(finished{a, o})
+}
+
+// mostJoined limits the entries of joined tasks, because the first answer waits for the last entry.
+const mostJoined = 64
+
+// join returns the entries of the first n tasks; n is at least 1. A task with a change of the configuration stays alone,
+// because raft needs its own outcome.
+func join(tasks []*raft.Apply) (entries []*raftpb.Entry, n int) {
+	count, bytes := 0, 0
+	ends := func(e *raftpb.Entry) bool {
+		count, bytes = count+1, bytes+len(e.GetData())
+		return count > mostJoined || bytes > maxLoopBytes || e.GetType() != raftpb.EntryNormal
+	}
+	for n < len(tasks) && !slices.ContainsFunc(tasks[n].Entries, ends) {
+		n++
+	}
+	if n <= 1 {
+		return tasks[0].Entries, 1
+	}
+	entries = make([]*raftpb.Entry, 0, count)
+	for _, a := range tasks[:n] {
+		entries = append(entries, a.Entries...)
+	}
+	return entries, n
 }
 
 // sliceBytes is how many applied bytes earn a slice of the sweep. They have about as many small puts as
@@ -48,8 +80,8 @@ const sliceBytes = 256 << 10
 //
 // A busy state gets only the slices that the writes have earned. They may block, as Apply does. Without them, garbage
 // would grow as long as the disk limits the writes.
-func (r *Core) tendState(a *raft.Apply) error {
-	for _, e := range a.Entries {
+func (r *Core) tendState(entries []*raftpb.Entry) error {
+	for _, e := range entries {
 		r.unswept += len(e.GetData())
 	}
 	if !r.c.State.Busy() {
@@ -69,16 +101,15 @@ func (r *Core) tendState(a *raft.Apply) error {
 	return nil
 }
 
-// apply applies a task. If this member becomes an established leader within the task, the task is applied in
+// apply applies the entries of tasks. If this member becomes an established leader within them, they are applied in
 // two parts, with a call of OnBecomeLeader in between.
 //
 // After an error it applies nothing more. Later tasks may already be queued for the stage. If they were
 // applied, the state would permanently lack the entries of the failed task.
-func (r *Core) apply(a *raft.Apply) (o outcome) {
+func (r *Core) apply(entries []*raftpb.Entry) (o outcome) {
 	if r.applyFailed != nil {
 		return outcome{err: r.applyFailed}
 	}
-	entries := a.Entries
 	if own, takes := r.takesOver(entries); takes {
 		if own > 0 {
 			r.applyEntries(&o, entries[:own])

@@ -166,7 +166,7 @@ func (r *Core) work() (bool, error) {
 			r.stages.Apply(a)
 			continue
 		}
-		if err := r.finish(a, r.apply(a)); err != nil {
+		if err := r.finish(a, r.apply(a.Entries)); err != nil {
 			return false, err
 		}
 	}

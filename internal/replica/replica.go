@@ -239,9 +239,7 @@ func (r *Replica) routineAppend() {
 // routineApply applies the tasks that the loop has handed over.
 func (r *Replica) routineApply() {
 	for tasks := r.applies.take(); len(tasks) > 0; tasks = r.applies.take() {
-		for _, a := range tasks {
-			r.core.ApplyEntries(a)
-		}
+		r.core.ApplyEntries(tasks...)
 	}
 }
 

@@ -199,7 +199,7 @@ func TestApplyStage_SweepsInProportionToItsTask(t *testing.T) {
 	for _, tc := range []struct{ bytes, garbage, want int }{{1, 100, 1}, {10 * sliceBytes, 100, 10}, {10 * sliceBytes, 3, 3}} {
 		f := newStepped(t)
 		f.sweeps, f.garbage = 0, tc.garbage
-		require.NoError(t, f.core.tendState(&raft.Apply{Entries: []*raftpb.Entry{{Data: make([]byte, tc.bytes)}}}))
+		require.NoError(t, f.core.tendState([]*raftpb.Entry{{Data: make([]byte, tc.bytes)}}))
 		require.Equal(t, tc.want, f.sweeps, "%+v", tc)
 	}
 }
@@ -211,7 +211,7 @@ func TestApplyStage_SweepsABusyStoreInProportionToTheWrites(t *testing.T) {
 		f.busy, f.garbage = true, 100
 		f.core.flushDue.Store(true)
 		for range tc.tasks {
-			require.NoError(t, f.core.tendState(&raft.Apply{Entries: []*raftpb.Entry{{Data: make([]byte, tc.bytes)}}}))
+			require.NoError(t, f.core.tendState([]*raftpb.Entry{{Data: make([]byte, tc.bytes)}}))
 		}
 		require.NoError(t, f.core.Turn())
 		require.Equal(t, tc.want, f.sweeps, "%+v", tc)

@@ -62,7 +62,7 @@ func TestOnBecomeLeader_RunsBeforeTheOwnEntries(t *testing.T) {
 				index := uint64(i + 1)
 				a.Entries = append(a.Entries, &raftpb.Entry{Index: &index, Term: &term})
 			}
-			o := r.apply(a)
+			o := r.apply(a.Entries)
 			require.Equal(t, test.want, state.did)
 			if test.fail != 0 {
 				require.Error(t, o.err)

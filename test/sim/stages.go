@@ -62,20 +62,13 @@ func (h *host) syncTime() time.Duration {
 func (s *hostStages) Apply(task *raft.Apply) {
 	h := (*host)(s)
 	h.entries = append(h.entries, task)
-	if len(h.entries) == 1 {
-		h.applyNext()
+	if len(h.entries) > 1 {
+		return // the stage is running
 	}
-}
-
-// applyNext starts the apply stage with the next task.
-func (h *host) applyNext() {
 	h.after(h.c.between(10*time.Microsecond, 2*time.Millisecond), func() {
-		h.core.ApplyEntries(h.entries[0])
-		h.entries = h.entries[1:]
+		h.core.ApplyEntries(h.entries...)
+		h.entries = nil
 		h.wake()
-		if len(h.entries) > 0 {
-			h.applyNext()
-		}
 	})
 }
 
