@@ -41,12 +41,14 @@ func (k localKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcd
 	if err := k.s.awaitBarrier(ctx); err != nil {
 		return nil, err
 	}
-	if room := mvcc.NewRoom(); !k.s.c.Machine.View().Keys.Fits(r, &room) {
-		if err := k.s.localScans.enter(ctx); err != nil {
-			return nil, err
-		}
-		defer k.s.localScans.leave()
+	limit := k.s.localScans
+	if room := mvcc.NewRoom(); k.s.c.Machine.View().Keys.Fits(r, &room) {
+		limit = k.s.shortReads
 	}
+	if err := limit.enter(ctx); err != nil {
+		return nil, err
+	}
+	defer limit.leave()
 	res := &etcdserverpb.RangeResponse{}
 	err := k.s.inView(func(view *machine.View) error {
 		by, err := k.s.access.Permissions(view, k.who)

@@ -55,11 +55,17 @@ func (s *Service) rangeStream(ctx context.Context, stream *rpc.Stream) error {
 
 // listForStream returns the pinned listing of a RangeStream, and the revision of its view.
 func (s *Service) listForStream(ctx context.Context, who access.Credential, r *etcdserverpb.RangeRequest) (l *mvcc.Listing, revision int64, err error) {
+	var limit scans
 	if isLongScan(s.c.Machine.View().Keys, r) {
-		if err := s.listScans.enter(ctx); err != nil {
+		limit = s.listScans
+	} else if r.SortTarget == etcdserverpb.RangeRequest_VALUE { // other listings read no value yet
+		limit = s.shortReads
+	}
+	if limit != nil {
+		if err := limit.enter(ctx); err != nil {
 			return nil, 0, err
 		}
-		defer s.listScans.leave()
+		defer limit.leave()
 	}
 	err = s.inView(func(view *machine.View) error {
 		by, err := s.access.Permissions(view, who)

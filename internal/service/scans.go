@@ -14,6 +14,10 @@ type scans chan struct{}
 
 func newScans() scans { return make(scans, max(1, runtime.GOMAXPROCS(0)/2)) }
 
+// mostShortReads limits the short reads of such calls that may wait for the disk. If the disk hangs, each keeps a thread,
+// and Go ends a process with 10,000 threads.
+const mostShortReads = 16
+
 // enter blocks until a read may begin, or until ctx ends. Unless it fails, the caller must call leave.
 func (l scans) enter(ctx context.Context) error {
 	select {

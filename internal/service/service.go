@@ -128,6 +128,7 @@ type Service struct {
 	localScans scans // of locks and elections; each call reads all keys of its name
 	listScans  scans // of RangeStream and LeaseLeases
 	keyScans   scans // of LeaseTimeToLive, which may wait for the leader meanwhile
+	shortReads scans // of locks, elections and RangeStream; see mostShortReads
 
 	waits sync.WaitGroup // the goroutines that Close waits for, except for those of workers and watches
 	stop  chan struct{}
@@ -146,6 +147,7 @@ func New(c Config) *Service {
 	}
 	s := &Service{c: c, counts: newCounts(), stop: make(chan struct{}), drain: make(chan struct{})}
 	s.localScans, s.listScans, s.keyScans = newScans(), newScans(), newScans()
+	s.shortReads = make(scans, mostShortReads)
 	s.snapshots, s.hashes = make(chan struct{}, maxSnapshots), make(chan struct{}, maxHashes)
 	s.proposer = proposer.New(proposer.Config{Replica: c.Replica, View: c.Machine.View, FirstID: c.FirstID, RequestTimeout: c.RequestTimeout, Stop: s.stop})
 	s.lessor = lessor.New(lessor.Config{

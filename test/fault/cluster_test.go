@@ -57,13 +57,14 @@ type host struct {
 	paused bool
 	logged int // the length of the log before the last start
 	disk   disk.Disk
-	hung   bool // syncs hang, so the member cannot stop in order
+	hung   bool // the disk hangs, so the member cannot stop in order
 }
 
 // settings has the settings of a cluster.
 type settings struct {
 	heartbeat, election time.Duration
 	args                [size][]string // for single members
+	reads               bool           // rules of disks can apply to reads
 }
 
 // TestMain builds the program once for all tests, when the first one needs it. The tests run in
@@ -105,6 +106,7 @@ func start(t *testing.T, s settings) *cluster {
 	for i := range size {
 		url := "http://" + w.Door(i)
 		h := &host{Member: member.Of(t, binary)}
+		h.disk.Reads = s.reads
 		if noDiskFaults() == nil {
 			h.UseStarter(h.disk.Start)
 		}
@@ -195,7 +197,9 @@ func (c *cluster) launch(i int) {
 		return
 	}
 	c.say("%s starts", name(i))
-	h.logged = len(h.Log())
+	if h.life.Load() > 0 { // before the first start, Log returns the text of an error
+		h.logged = len(h.Log())
+	}
 	h.Launch()
 	h.up = true
 	h.life.Add(1)

@@ -17,7 +17,7 @@ import (
 )
 
 // startWithDisks starts a cluster for a test that needs faults of disks.
-func startWithDisks(t *testing.T) *cluster {
+func startWithDisks(t *testing.T, s settings) *cluster {
 	t.Helper()
 	if err := noDiskFaults(); err != nil {
 		t.Skipf("It needs a seccomp filter: %v", err)
@@ -26,12 +26,12 @@ func startWithDisks(t *testing.T) *cluster {
 		t.Skip("It waits for timeouts.")
 	}
 	t.Parallel()
-	return start(t, settingsOfRuns)
+	return start(t, s)
 }
 
 // A kill does not lose the page cache, so it cannot show that an acknowledgement waits for the syncs of a majority.
 func TestHungSyncs_OfAMajorityStopWrites(t *testing.T) {
-	c := startWithDisks(t)
+	c := startWithDisks(t, settingsOfRuns)
 	for _, after := range []int{0, 1} { // the leader keeps its disk, then a follower
 		leader, _ := c.awaitLeader()
 		healthy := (leader + after) % size
@@ -53,7 +53,7 @@ func TestHungSyncs_OfAMajorityStopWrites(t *testing.T) {
 
 // The member still answers, and has a leader. Clients must go on at the others, also through a proxy.
 func TestHungSyncs_OfTheLeaderMoveItsClients(t *testing.T) {
-	c := startWithDisks(t)
+	c := startWithDisks(t, settingsOfRuns)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	led := client.WithRequireLeader(ctx)

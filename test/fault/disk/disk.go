@@ -1,7 +1,7 @@
 // Package disk delays, holds or fails the syncs of a child process. The program needs no change, and the test needs no
 // privilege: a seccomp filter passes each fsync(2) and fdatasync(2) to the test, which decides when it may go on.
 //
-// Reads and writes are not affected. So a disk that hangs is one with the page cache still working.
+// Writes are not affected. Reads are affected only on request; see Disk.Reads.
 package disk
 
 import (
@@ -17,6 +17,9 @@ type Rule struct {
 	Hang  bool          // a sync waits until the rule is replaced
 	Delay time.Duration // a sync waits so long
 	Fail  syscall.Errno // if not 0, a sync returns this error
+	// Reads makes the rule apply to reads instead of syncs, as if the page cache were empty. Reads that must not wait
+	// (RWF_NOWAIT) fail with EAGAIN. It needs Disk.Reads.
+	Reads bool
 	// Only, if set, reports whether the rule applies to the file with this path.
 	Only func(path string) bool
 }
@@ -24,6 +27,9 @@ type Rule struct {
 // Disk applies a rule to the processes that it has started. The zero Disk is ready for use. Its methods may be called
 // concurrently.
 type Disk struct {
+	// Reads makes the filter pass positioned reads to the test, too, which slows them down. Set it before Start.
+	Reads bool
+
 	mu struct {
 		sync.Mutex
 		rule     Rule
@@ -32,7 +38,7 @@ type Disk struct {
 	}
 }
 
-// Set replaces the rule. Waiting syncs are then treated by the new rule.
+// Set replaces the rule. Waiting calls are then treated by the new rule.
 func (d *Disk) Set(rule Rule) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -42,7 +48,7 @@ func (d *Disk) Set(rule Rule) {
 	d.mu.rule, d.mu.replaced = rule, make(chan struct{})
 }
 
-// Affected returns how often a sync was held, delayed or failed so far.
+// Affected returns how often a call was held, delayed or failed so far.
 func (d *Disk) Affected() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -54,7 +60,7 @@ func Check() error {
 	result := make(chan error)
 	go func() {
 		runtime.LockOSThread() // as in Start
-		l, err := intercept()
+		l, err := intercept(false)
 		if err == nil {
 			l.close()
 		}
@@ -73,7 +79,7 @@ func (d *Disk) Start(cmd *exec.Cmd) (wait func() error, err error) {
 		// The child inherits the filter from this thread. The thread stays locked, so it ends with the goroutine.
 		// It must outlive the child, because its end sends the signal of SysProcAttr.Pdeathsig.
 		runtime.LockOSThread()
-		l, err := intercept()
+		l, err := intercept(d.Reads)
 		if err != nil {
 			started <- err
 			return
@@ -100,10 +106,13 @@ func (d *Disk) Start(cmd *exec.Cmd) (wait func() error, err error) {
 	return func() error { return <-ended }, nil
 }
 
-// treat waits as the rule demands, and returns the error for a sync, or 0 if the kernel is to run it.
-func (d *Disk) treat(call syncCall, exited <-chan struct{}) syscall.Errno {
+// treat waits as the rule demands, and returns the error for a call, or 0 if the kernel is to run it.
+func (d *Disk) treat(call fileCall, exited <-chan struct{}) syscall.Errno {
 	for {
 		rule, replaced := d.ruleFor(call)
+		if rule.Reads && call.mustNotWait() {
+			return syscall.EAGAIN
+		}
 		var over <-chan time.Time
 		if !rule.Hang {
 			over = time.After(rule.Delay)
@@ -118,12 +127,13 @@ func (d *Disk) treat(call syncCall, exited <-chan struct{}) syscall.Errno {
 	}
 }
 
-// ruleFor returns the rule for a sync, and a channel that is closed when Set is called next.
-func (d *Disk) ruleFor(call syncCall) (Rule, <-chan struct{}) {
+// ruleFor returns the rule for a call, and a channel that is closed when Set is called next.
+func (d *Disk) ruleFor(call fileCall) (Rule, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	rule := d.mu.rule
-	if healthy := !rule.Hang && rule.Delay == 0 && rule.Fail == 0; healthy || rule.Only != nil && !rule.Only(call.path()) {
+	healthy := !rule.Hang && rule.Delay == 0 && rule.Fail == 0
+	if healthy || rule.Reads != call.reads() || rule.Only != nil && !rule.Only(call.path()) {
 		return Rule{}, nil
 	}
 	d.mu.affected++

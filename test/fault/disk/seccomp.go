@@ -9,17 +9,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listener receives the syncs that a filter has stopped; see seccomp_unotify(2).
+// listener receives the calls that a filter has stopped; see seccomp_unotify(2).
 type listener struct {
 	file *os.File
 	conn syscall.RawConn
 }
 
-// syncCall is the kernel's struct seccomp_notif.
-type syncCall struct {
+// fileCall is the kernel's struct seccomp_notif.
+type fileCall struct {
 	id     uint64
 	thread uint32
-	_      [20]byte // flags, the number of the call, the architecture and the instruction pointer
+	_      uint32 // flags
+	number uint32
+	_      [12]byte // the architecture and the instruction pointer
 	args   [6]uint64
 }
 
@@ -31,16 +33,17 @@ type verdict struct {
 	flags uint32
 }
 
-// intercept installs a filter for the syncs of the calling thread and of its later children. It cannot be removed.
-func intercept() (*listener, error) {
-	const equals = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
-	filter := []unix.SockFilter{
-		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the call
-		{Code: equals, K: unix.SYS_FSYNC, Jt: 2},
-		{Code: equals, K: unix.SYS_FDATASYNC, Jt: 1},
-		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
-		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_USER_NOTIF},
+// intercept installs a filter for the syncs, and optionally the reads, of the calling thread and of its later children. It cannot be removed.
+func intercept(reads bool) (*listener, error) {
+	numbers := []uint32{unix.SYS_FSYNC, unix.SYS_FDATASYNC}
+	if reads {
+		numbers = append(numbers, unix.SYS_PREAD64, unix.SYS_PREADV2)
 	}
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the number of the call
+	for i, number := range numbers {
+		filter = append(filter, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: number, Jt: uint8(len(numbers) - i)})
+	}
+	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW}, unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_USER_NOTIF})
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return nil, os.NewSyscallError("prctl", err)
 	}
@@ -61,12 +64,12 @@ func intercept() (*listener, error) {
 	return l, nil
 }
 
-// next waits for a sync. It returns false after close.
-func (l *listener) next() (call syncCall, ok bool) {
+// next waits for a call. It returns false after close.
+func (l *listener) next() (call fileCall, ok bool) {
 	err := l.conn.Read(func(fd uintptr) bool {
 		// Without a pending call the ioctl would block. It fails if a signal has interrupted the call meanwhile.
 		for pending(fd) {
-			call = syncCall{}
+			call = fileCall{}
 			if _, _, errno := unix.Syscall(unix.SYS_IOCTL, fd, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&call))); errno == 0 {
 				return true
 			}
@@ -86,9 +89,9 @@ func pending(fd uintptr) bool {
 	}
 }
 
-// answer fails a sync with errno, or lets the kernel run it if errno is 0. It does nothing if a signal has interrupted
+// answer fails a call with errno, or lets the kernel run it if errno is 0. It does nothing if a signal has interrupted
 // the call. The kernel then restarts the call, unless the process has ended.
-func (l *listener) answer(call syncCall, errno syscall.Errno) {
+func (l *listener) answer(call fileCall, errno syscall.Errno) {
 	v := verdict{id: call.id, errno: -int32(errno)}
 	if errno == 0 {
 		v.flags = unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE
@@ -102,8 +105,14 @@ func (l *listener) answer(call syncCall, errno syscall.Errno) {
 
 func (l *listener) close() { _ = l.file.Close() } // nothing was written
 
-// path returns the path of the file to sync, or "" if the process has ended.
-func (c syncCall) path() string {
+func (c fileCall) reads() bool { return c.number == unix.SYS_PREAD64 || c.number == unix.SYS_PREADV2 }
+
+func (c fileCall) mustNotWait() bool {
+	return c.number == unix.SYS_PREADV2 && c.args[5]&unix.RWF_NOWAIT != 0
+}
+
+// path returns the path of the file of the call, or "" if the process has ended.
+func (c fileCall) path() string {
 	path, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", c.thread, c.args[0]))
 	return path
 }
