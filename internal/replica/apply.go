@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -34,8 +35,10 @@ func (r *Core) unbounded(entries []*raftpb.Entry) bool {
 // clients one by one, and so get a task for each.
 func (r *Core) ApplyEntries(tasks ...*raft.Apply) {
 	for len(tasks) > 0 {
-		entries, n := join(tasks)
+		entries, n := join(tasks, min(mostJoined, int(joinedTime/max(r.entryTime, time.Microsecond))))
+		began := r.c.Now()
 		o := r.apply(entries)
+		r.entryTime = (r.c.Now() - began) / time.Duration(len(entries))
 		if o.err == nil {
 			o.err = r.tendState(entries)
 			r.applyFailed = o.err
@@ -47,16 +50,20 @@ func (r *Core) ApplyEntries(tasks ...*raft.Apply) {
 	}
 }
 
-// mostJoined limits the entries of joined tasks, because the first answer waits for the last entry.
-const mostJoined = 64
+// Limits of joined tasks, in which the first answer waits for the last entry. A small entry may take seconds, so the
+// time is estimated from the last batch.
+const (
+	mostJoined = 64 // entries
+	joinedTime = 100 * time.Millisecond
+)
 
-// join returns the entries of the first n tasks; n is at least 1. A task with a change of the configuration stays alone,
-// because raft needs its own outcome.
-func join(tasks []*raft.Apply) (entries []*raftpb.Entry, n int) {
+// join returns the entries of the first n tasks; n is at least 1. The argument most limits the entries of several tasks. A task with a change of
+// the configuration stays alone, because raft needs its own outcome.
+func join(tasks []*raft.Apply, most int) (entries []*raftpb.Entry, n int) {
 	count, bytes := 0, 0
 	ends := func(e *raftpb.Entry) bool {
 		count, bytes = count+1, bytes+len(e.GetData())
-		return count > mostJoined || bytes > maxLoopBytes || e.GetType() != raftpb.EntryNormal
+		return count > most || bytes > maxLoopBytes || e.GetType() != raftpb.EntryNormal
 	}
 	for n < len(tasks) && !slices.ContainsFunc(tasks[n].Entries, ends) {
 		n++

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
@@ -26,13 +27,15 @@ func (b *batching) Apply(entries []*raftpb.Entry, _ func(uint64) bool, _ func(ui
 
 func TestApplyStage_JoinsSmallTasks(t *testing.T) {
 	for name, c := range map[string]struct {
-		tasks, want []int // numbers of entries
-		bytes       int   // of each entry
-		change      int   // the index of a change of the configuration
+		tasks, want []int         // numbers of entries
+		bytes       int           // of each entry
+		takes       time.Duration // each entry
+		change      int           // the index of a change of the configuration
 	}{
 		"small":        {tasks: []int{1, 2, 3}, want: []int{6}},
 		"many entries": {tasks: []int{mostJoined - 1, 1, 1, mostJoined + 1, 1, 1}, want: []int{mostJoined, 1, mostJoined + 1, 2}},
 		"many bytes":   {tasks: []int{1, 1, 1}, bytes: maxLoopBytes / 2, want: []int{2, 1}},
+		"slow entries": {tasks: []int{mostJoined, 1, 1, 1}, takes: joinedTime / 2, want: []int{mostJoined, 2, 1}},
 		"a change":     {tasks: []int{1, 1, 3, 1, 1}, change: 4, want: []int{2, 3, 2}},
 	} {
 		var tasks []*raft.Apply
@@ -47,7 +50,8 @@ func TestApplyStage_JoinsSmallTasks(t *testing.T) {
 			tasks = append(tasks, &raft.Apply{Entries: all[len(all)-n:]})
 		}
 		state := &batching{}
-		core := &Core{c: Config{State: state, OnAnswered: func() {}}, inbox: newInbox(), calls: newCalls()}
+		now := func() time.Duration { return time.Duration(len(state.entries)) * c.takes }
+		core := &Core{c: Config{State: state, OnAnswered: func() {}, Now: now}, inbox: newInbox(), calls: newCalls()}
 		core.ApplyEntries(tasks...)
 		require.Equal(t, c.want, state.sizes, name)
 		require.Equal(t, all, state.entries, name)

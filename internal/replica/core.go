@@ -65,11 +65,12 @@ type Core struct {
 	flushedEntry uint64 // the applied index at that flush, which may still be running
 	prepareAt    int64  // tick before which no segment is prepared
 
-	// The apply stage owns tookOver, unswept and applyFailed; the append stage owns appendFailed.
-	tookOver     uint64 // the term in which OnBecomeLeader was called
-	unswept      int    // applied bytes that have not had their slice of the sweep
-	applyFailed  error  // nothing is applied after it
-	appendFailed error  // nothing is written to the log after it
+	// The apply stage owns tookOver, unswept, entryTime and applyFailed; the append stage owns appendFailed.
+	tookOver     uint64        // the term in which OnBecomeLeader was called
+	unswept      int           // applied bytes that have not had their slice of the sweep
+	entryTime    time.Duration // the mean time of an entry in the last batch of the apply stage
+	applyFailed  error         // nothing is applied after it
+	appendFailed error         // nothing is written to the log after it
 
 	// Shared by the loop and its stages.
 	releasable    atomic.Uint64 // last entry that the log may delete; reset to 0 by release

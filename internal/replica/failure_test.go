@@ -25,7 +25,7 @@ func entryOf(term, index uint64, data []byte) *raftpb.Entry {
 // stage already. If they were applied, the state on disk would lack the entry for ever.
 func TestApplyStage_AppliesNothingAfterAFailure(t *testing.T) {
 	state := &noting{fail: 1}
-	core := &Core{c: Config{State: state, OnAnswered: func() {}}, inbox: newInbox(), calls: newCalls()}
+	core := &Core{c: Config{State: state, OnAnswered: func() {}, Now: func() time.Duration { return 0 }}, inbox: newInbox(), calls: newCalls()}
 	for index := uint64(1); index <= 2; index++ {
 		core.ApplyEntries(&raft.Apply{Entries: []*raftpb.Entry{entryOf(1, index, nil)}})
 	}
@@ -51,7 +51,7 @@ func TestAppendStage_WritesNothingAfterAFailure(t *testing.T) {
 	}))
 	log, err := wal.Create(options, wal.Position{}, nil)
 	require.NoError(t, err)
-	core := &Core{c: Config{Log: log, Now: func() time.Duration { return 0 }, OnAnswered: func() {}}, inbox: newInbox(), calls: newCalls()}
+	core := &Core{c: Config{Log: log, OnAnswered: func() {}, Now: func() time.Duration { return 0 }}, inbox: newInbox(), calls: newCalls()}
 	write := func(entries ...*raftpb.Entry) {
 		core.WriteLog([]*raft.Append{{Entries: entries, MustSync: true}})
 	}

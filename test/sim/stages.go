@@ -62,13 +62,21 @@ func (h *host) syncTime() time.Duration {
 func (s *hostStages) Apply(task *raft.Apply) {
 	h := (*host)(s)
 	h.entries = append(h.entries, task)
-	if len(h.entries) > 1 {
-		return // the stage is running
+	if len(h.entries) == 1 {
+		h.applyNext()
 	}
+}
+
+// applyNext starts the apply stage with the next tasks.
+func (h *host) applyNext() {
 	h.after(h.c.between(10*time.Microsecond, 2*time.Millisecond), func() {
-		h.core.ApplyEntries(h.entries...)
-		h.entries = nil
+		n := (len(h.entries) + 1) / 2 // the loop may run between the batches, and the member may crash
+		h.core.ApplyEntries(h.entries[:n]...)
+		h.entries = h.entries[n:]
 		h.wake()
+		if len(h.entries) > 0 {
+			h.applyNext()
+		}
 	})
 }
 
