@@ -127,6 +127,12 @@ func (v *View) RangeCached(r *etcdserverpb.RangeRequest, s *Scratch) (Result, bo
 	return res, ok, err
 }
 
+// ReadsStore reports whether Range needs a record that is not in the cache now. It takes about as long as Range, but reads no file.
+func (v *View) ReadsStore(r *etcdserverpb.RangeRequest) bool {
+	_, ok, _ := v.read(r, func(ver *version) ([]byte, error) { return v.keyspace.cache.get(ver), nil }, ReadAhead{}) // Range reports errors
+	return !ok
+}
+
 // small reports whether a request for a range can be answered within the limits for inline work. The
 // request's limit is taken into account only if the request is natural.
 func (v *View) small(r *etcdserverpb.RangeRequest) bool {

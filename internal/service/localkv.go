@@ -41,14 +41,18 @@ func (k localKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcd
 	if err := k.s.awaitBarrier(ctx); err != nil {
 		return nil, err
 	}
-	limit := k.s.localScans
-	if room := mvcc.NewRoom(); k.s.c.Machine.View().Keys.Fits(r, &room) {
+	var limit scans
+	if keys, room := k.s.c.Machine.View().Keys, mvcc.NewRoom(); !keys.Fits(r, &room) {
+		limit = k.s.localScans
+	} else if keys.ReadsStore(r) {
 		limit = k.s.shortReads
 	}
-	if err := limit.enter(ctx); err != nil {
-		return nil, err
+	if limit != nil {
+		if err := limit.enter(ctx); err != nil {
+			return nil, err
+		}
+		defer limit.leave()
 	}
-	defer limit.leave()
 	res := &etcdserverpb.RangeResponse{}
 	err := k.s.inView(func(view *machine.View) error {
 		by, err := k.s.access.Permissions(view, k.who)

@@ -12,7 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"etcd.alt/api/electionpb"
@@ -88,8 +90,9 @@ func TestHungReads_KeepFewThreadsAndStopNoWrites(t *testing.T) {
 		var callers sync.WaitGroup
 		for range calls {
 			callers.Go(func() {
-				if conn.Invoke(ctx, call.method, call.request, &emptypb.Empty{}) == nil {
-					t.Errorf("%s has not read the disk", call.method)
+				err := conn.Invoke(ctx, call.method, call.request, &emptypb.Empty{})
+				if code := status.Code(err); code == codes.OK || code == codes.Unimplemented || code == codes.InvalidArgument {
+					t.Errorf("%s has not waited for the disk: %v", call.method, err)
 				}
 			})
 		}
@@ -99,12 +102,15 @@ func TestHungReads_KeepFewThreadsAndStopNoWrites(t *testing.T) {
 			t.Errorf("%s %v keeps %d threads", call.method, call.request, grown)
 		}
 	}
-	c.insist("put and get of another key", func(ctx context.Context) error {
-		if _, err := c.at[victim].Put(ctx, "warm", ""); err != nil {
+	require.NotZero(t, h.disk.Affected())
+	c.insist("use another key", func(ctx context.Context) error {
+		if _, err := c.at[victim].Put(ctx, "warm/1", ""); err != nil {
 			return err
 		}
-		_, err := c.at[victim].Get(ctx, "warm")
-		return err
+		if _, err := c.at[victim].Get(ctx, "warm/1"); err != nil {
+			return err
+		}
+		return conn.Invoke(ctx, "/v3electionpb.Election/Leader", &electionpb.LeaderRequest{Name: []byte("warm")}, &emptypb.Empty{})
 	})
 	c.heal()
 	c.requireEverywhere(coldKey, coldValue)
