@@ -117,3 +117,10 @@ func TestReadAhead_CallsWaitOnceForManyRecords(t *testing.T) {
 		})
 	}
 }
+
+func TestReadAhead_GoesOnAfterTheFirstWindow(t *testing.T) {
+	t.Parallel()
+	s := startScattered(t, 30_000)
+	s.getAll()
+	require.LessOrEqual(t, s.fs.Counts().Waits, 6, "3.6 MB are four windows")
+}

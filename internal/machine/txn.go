@@ -78,7 +78,7 @@ func ReadTxn(v *mvcc.View, r *etcdserverpb.TxnRequest, budget int, wanted func()
 			return nil, err
 		}
 	}
-	mvcc.Prefetch(res.Listings())
+	mvcc.Chain(res.Listings())
 	return res, nil
 }
 

@@ -70,7 +70,7 @@ func (l *Listing) writePiece(field protowire.Number, list []found, size int, out
 		}
 	}
 	if len(cold) > 0 {
-		if err := k.readInPlace(cold, l.done, l.turn); err != nil {
+		if err := k.readInPlace(cold, l.done, l.beginRead); err != nil {
 			return err
 		}
 	}

@@ -111,6 +111,9 @@ type Listing struct {
 
 	done <-chan struct{} // set by InTurn; may be nil
 	turn func()
+
+	chain *chain // set by Chain; may be nil
+	next  int    // the place of the following listing in chain
 }
 
 // foundBytes is the approximate size in memory of one element of a list.
@@ -331,6 +334,7 @@ func (l *Listing) portion(fn func(record []byte) error) *portion {
 	}
 	if l.pin == nil {
 		return &portion{most: portionBytes, full: each(func(list []found) error {
+			l.beginRead()
 			_, err := l.view.keyspace.loadMany(list, nil)
 			return err
 		})}
@@ -340,7 +344,7 @@ func (l *Listing) portion(fn func(record []byte) error) *portion {
 		if l.done == nil { // fn may keep the records, so buf is not reused
 			buf = nil
 		}
-		buf, err = l.view.keyspace.loadInTurn(list, l.done, l.turn, buf)
+		buf, err = l.view.keyspace.loadInTurn(list, l.done, l.beginRead, buf)
 		return err
 	})}
 }

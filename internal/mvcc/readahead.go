@@ -102,27 +102,46 @@ func (w *Window) request(s *store.Store) {
 	s.Prefetch(w.revisions...)
 }
 
-var errWindowFull = errors.New("mvcc: the window is full")
+// chain has the listings of one answer.
+type chain struct {
+	listings []*Listing
+	ahead    ReadAhead
+}
 
-// Prefetch requests the first records of the measured listings of one answer from the disk. A listing requests its own
-// records together, but a transaction may have a listing for each key. Prefetch may wait for room in the queue of the disk.
-func Prefetch(listings []*Listing) {
+// Chain makes the measured listings of one answer read ahead for each other. A listing requests its own records together, but
+// a transaction may have a listing for each key. The caller must read them in order, one at a time.
+func Chain(listings []*Listing) {
 	if len(listings) < 2 {
 		return
 	}
-	var w Window
-	add := func(f found) error {
+	c := &chain{listings, listings[0].view.ReadAhead()}
+	for i, l := range listings {
+		l.chain, l.next = c, i+1
+	}
+}
+
+var errWindowFull = errors.New("mvcc: the window is full")
+
+// beginRead is called before a listing reads records. A pinned listing has its turn by then.
+func (l *Listing) beginRead() {
+	if l.turn != nil {
+		l.turn()
+	}
+	if c := l.chain; c != nil {
+		c.ahead.Before(l.next, len(c.listings), func(w *Window, step int) { w.addListing(c.listings[step]) })
+	}
+}
+
+func (w *Window) addListing(l *Listing) {
+	if l.request.KeysOnly {
+		return
+	}
+	_ = l.selected(func(f found) error { // it returns only the errors of this function
 		if f.kv == nil && !w.add(f.version) {
 			return errWindowFull
 		}
 		return nil
-	}
-	for _, l := range listings {
-		if !l.request.KeysOnly && l.selected(add) != nil {
-			break
-		}
-	}
-	w.request(listings[0].view.keyspace.store)
+	})
 }
 
 // HistoryAhead is like ReadAhead, for successive calls of View.Changes and View.Previous. The zero value is ready for use.

@@ -122,8 +122,8 @@ func (r *Reader) Prefetch(revs ...Revision) {
 	flush()
 }
 
-// Waits returns how often a read of a single record has waited for the disk. Scans and the readers that use Request do not
-// count. It stays 0 if the kernel or the file system does not report such waits.
+// Waits returns how often a read has waited for the disk. Scans do not count, because they read ahead by themselves.
+// It stays 0 if the kernel or the file system does not report such waits.
 func (l *Log) Waits() uint64 { return l.waits.Load() }
 
 // Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more
@@ -272,11 +272,10 @@ func (r *Reader) fill(needed int64, wait bool) error {
 	case !wait:
 		p.request(r.begin, r.begin+n)
 		return ErrRequested
-	case r.listing:
-	case r.ahead > 0 && n >= leastScanned:
+	case r.ahead > 0 && n >= leastScanned && !r.listing:
 		p.request(r.begin, min(r.begin+n+scanAhead, p.end))
 	default:
-		if needed < n {
+		if needed < n && !r.listing { // a list has requested all these bytes
 			if ok, _ := readAtOnce(p.reads, r.buf[:needed], r.begin); ok {
 				r.buf = r.buf[:needed]
 				return nil

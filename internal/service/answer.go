@@ -254,7 +254,7 @@ func (s *Service) replyLater(c *rpc.Call, a *answer, listings []*mvcc.Listing, r
 	size := 0
 	if err == nil {
 		size = a.SizeVT()
-		mvcc.Prefetch(listings)
+		mvcc.Chain(listings)
 	}
 	switch {
 	case err != nil:

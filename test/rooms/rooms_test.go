@@ -22,6 +22,7 @@ var tools = map[string][]string{
 	"scripts/site":         {},
 	"test/backup":          {"client", "test/member"},
 	"test/bubble":          {},
+	"test/colddisk":        {"internal/segment"},
 	"test/crash":           {"test/member", "test/smalldisk"},
 	"test/ctl":             {},
 	"test/emptyroot":       {},
