@@ -41,8 +41,7 @@ func (m *Machine) forecastEntry(w *mvcc.Window, e *raftpb.Entry, wanted func(uin
 	f.txn(r.Txn)
 }
 
-// The following methods ignore a nil request.
-
+// op adds the records for an operation. The methods that it calls ignore a nil request.
 func (f forecast) op(op *etcdserverpb.RequestOp) {
 	f.answer(op.GetRequestRange())
 	f.put(op.GetRequestPut())

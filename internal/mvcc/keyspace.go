@@ -119,7 +119,7 @@ const fewTurns = 4
 
 // loadInTurn is like loadMany, for lists of any length. At most max(fewTurns, GOMAXPROCS) lists read the disk
 // at the same time, so that a thousand of them do not delay all other reads. If any record is not cached,
-// loadInTurn waits for a slot and then calls the turn callback, if set. If done is closed first, it returns
+// loadInTurn waits for a slot and then calls the turn callback. If done is closed first, it returns
 // context.Canceled. The records are in buf, or in the larger buffer that it returns.
 func (k *Keyspace) loadInTurn(list []found, done <-chan struct{}, turn func(), buf []byte) ([]byte, error) {
 	cold := k.warm(list)
@@ -142,9 +142,7 @@ func (k *Keyspace) takeTurn(done <-chan struct{}, turn func()) error {
 	case <-done:
 		return context.Canceled
 	}
-	if turn != nil {
-		turn()
-	}
+	turn()
 	return nil
 }
 

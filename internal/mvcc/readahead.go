@@ -150,7 +150,7 @@ type HistoryAhead struct {
 	from, to store.Revision // the first and the last change of the last request
 }
 
-// Begin is called before each call of View.Changes.
+// Begin is called before a series of reads. Earlier waits for the disk then cause no request.
 func (a *HistoryAhead) Begin(v *View) { a.waits = v.keyspace.store.Waits() }
 
 // mostUnwanted is the number of successive unwanted changes that ends a window. A longer search would cost more than a read from a fast disk.
