@@ -67,14 +67,17 @@ func (s scattered) getAll(ops ...*pb.RequestOp) {
 	}
 }
 
-// watchAll reads one event for each key, and checks its value or its previous one.
+// watchAll reads one event for each key, in the order of the revisions, and checks its value or its previous one.
 func (s scattered) watchAll(from int64, previous bool) {
 	w := openWatch(s.T, s.conn)
 	w.create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), StartRevision: from, PrevKv: previous})
-	for left := scatteredKeys; left > 0; {
+	for seen := map[string]bool{}; len(seen) < scatteredKeys; {
 		for _, e := range w.next().Events {
 			kv := e.Kv
-			if left--; previous {
+			require.False(s, seen[string(kv.Key)], "a second event of %s", kv.Key)
+			require.GreaterOrEqual(s, kv.ModRevision, from)
+			seen[string(kv.Key)], from = true, kv.ModRevision
+			if previous {
 				kv = e.PrevKv
 			}
 			require.Equal(s, s.value(e.Kv.Key), kv.GetValue())

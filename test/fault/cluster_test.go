@@ -309,12 +309,18 @@ func (c *cluster) persist(ctx context.Context, what string, try func(context.Con
 	}
 }
 
-// put writes an empty value, and returns its revision.
-func (c *cluster) put(key string) (revision int64) {
+// insist is persist for as long as patience.
+func (c *cluster) insist(what string, try func(context.Context) error) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
-	c.persist(ctx, "put "+key, func(ctx context.Context) error {
+	c.persist(ctx, what, try)
+}
+
+// put writes an empty value, and returns its revision.
+func (c *cluster) put(key string) (revision int64) {
+	c.t.Helper()
+	c.insist("put "+key, func(ctx context.Context) error {
 		res, err := c.anywhere.Put(ctx, key, "")
 		revision = res.GetHeader().GetRevision()
 		return err

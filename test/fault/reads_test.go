@@ -47,14 +47,6 @@ func startCold(t *testing.T) (*cluster, int) {
 	return c, leader
 }
 
-// insist is persist for as long as patience.
-func (c *cluster) insist(what string, try func(context.Context) error) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
-	defer cancel()
-	c.persist(ctx, what, try)
-}
-
 func isSegment(path string) bool { return strings.HasSuffix(path, segment.Suffix) }
 
 // Each read that hangs keeps a thread, and Go ends a process with 10,000 threads.
