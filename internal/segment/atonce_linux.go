@@ -8,12 +8,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// readAtOnce fills b with the bytes at an offset if the kernel has them in memory. onDisk reports whether the kernel lacks some
-// of the bytes; ok may be false for other reasons, too.
+// readPageCache is readAtOnce for a file of the operating system.
 //
 // The call does not wait for the bytes. But newer kernels begin to read them, and sleep if the queue of the disk is full. So Go's
 // scheduler must know of the call. Otherwise a garbage collection would stop all goroutines until the disk answers.
-func readAtOnce(f vfs.File, b []byte, offset int64) (ok, onDisk bool) {
+func readPageCache(f vfs.File, b []byte, offset int64) (ok, onDisk bool) {
 	fd := f.Fd()
 	if fd == vfs.InvalidFd || len(b) == 0 {
 		return false, false

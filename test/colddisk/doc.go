@@ -1,3 +1,2 @@
 // Package colddisk provides a file system that counts how often reads of records would wait for a disk, without a clock.
-// It needs Linux.
 package colddisk

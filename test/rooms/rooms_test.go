@@ -47,7 +47,7 @@ var tools = map[string][]string{
 	"test/procfile":        {"client", "test/member"},
 	"test/roll":            {"client", "test/member"},
 	"test/rooms":           {},
-	"test/sim":             {"internal/archive", "internal/datadir", "internal/lease", "internal/store", "internal/wal", "internal/member", "internal/mvcc", "internal/machine", "internal/state", "internal/raft", "internal/replica", "internal/watch", "internal/auth", "test/sim/disk", "test/sim/policy"},
+	"test/sim":             {"internal/archive", "internal/datadir", "internal/lease", "internal/store", "internal/segment", "internal/wal", "internal/member", "internal/mvcc", "internal/machine", "internal/state", "internal/raft", "internal/replica", "internal/watch", "internal/auth", "test/sim/disk", "test/sim/policy"},
 	"test/sim/disk":        {},
 	"test/sim/policy":      {"internal/auth"},
 	"test/smalldisk":       {},

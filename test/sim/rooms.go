@@ -71,7 +71,7 @@ type opening struct {
 func (o opening) open() (*rooms, error) {
 	st, err := state.Open(state.Options{
 		Data: datadir.Options{
-			FS: o.fs, Path: dataDir, Log: logDir,
+			FS: halfEvicted{o.fs}, Path: dataDir, Log: logDir,
 			Store: store.Options{DisableAutomaticCompactions: true, SegmentBytes: o.sizes.valueSegment, OnFatal: o.fatal},
 			WAL:   wal.Options{SegmentBytes: o.sizes.logSegment, Salt: 1, AroundSync: o.sync},
 			Begin: o.begin, KeptEntries: o.kept,

@@ -1,14 +1,10 @@
 package colddisk
 
 import (
-	"os"
 	"strings"
 	"sync"
-	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 
 	"etcd.alt/internal/segment"
 )
@@ -19,8 +15,7 @@ const pageBytes = 4096
 // requested pages arrive, too. Until Evict is called, no read waits. The methods may be called concurrently.
 type FS struct {
 	vfs.FS
-	empty *os.File
-	mu    struct {
+	mu struct {
 		sync.Mutex
 		arrives map[page]int // the wait with which a page arrives; nil before Evict
 		counts  Counts
@@ -39,17 +34,8 @@ type page struct {
 	number int64
 }
 
-// New returns an FS with the files of inner. It skips the test if the kernel has no reads that do not wait.
-func New(t *testing.T, inner vfs.FS) *FS {
-	t.Helper()
-	empty, err := os.CreateTemp(t.TempDir(), "")
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, empty.Close()) })
-	if _, err := unix.Preadv2(int(empty.Fd()), [][]byte{{0}}, 0, unix.RWF_NOWAIT); err != nil {
-		t.Skipf("the file system has no reads that do not wait: %v", err)
-	}
-	return &FS{FS: inner, empty: empty}
-}
+// New returns an FS with the files of inner.
+func New(inner vfs.FS) *FS { return &FS{FS: inner} }
 
 // Evict removes all pages from memory, and resets the counts.
 func (fs *FS) Evict() {
@@ -83,14 +69,17 @@ type file struct {
 	fs   *FS
 }
 
-// Fd is used by reads that must not wait. After Evict they read an empty file, so each of them reports missing bytes.
-func (f file) Fd() uintptr {
-	f.fs.mu.Lock()
-	defer f.fs.mu.Unlock()
-	if f.fs.mu.arrives == nil {
-		return vfs.InvalidFd
+// InMemory implements segment.CachedFile. Like older kernels, it does not request the missing pages.
+func (f file) InMemory(offset, n int64) bool {
+	m := &f.fs.mu
+	m.Lock()
+	defer m.Unlock()
+	for p := (page{f.name, offset / pageBytes}); m.arrives != nil && p.number*pageBytes < offset+n; p.number++ {
+		if wait := m.arrives[p]; wait == 0 || wait > m.counts.Waits {
+			return false
+		}
 	}
-	return f.fs.empty.Fd()
+	return true
 }
 
 func (f file) Prefetch(offset, n int64) error {

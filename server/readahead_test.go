@@ -32,7 +32,7 @@ func (s scattered) value(key []byte) []byte { return bytes.Repeat(key, s.size/le
 func startScattered(t *testing.T, size int) scattered {
 	c := testConfig(t)
 	m := start(t, c)
-	s := scattered{t, dial(t, m), colddisk.New(t, vfs.Default), size}
+	s := scattered{t, dial(t, m), colddisk.New(vfs.Default), size}
 	put := func(key, value []byte) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: value}}}
 	}

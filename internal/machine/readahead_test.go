@@ -43,7 +43,7 @@ func applyAll(t *testing.T, m *Machine, wanted bool, requests ...*request) *Effe
 
 // coldMachine returns a machine without a cache. Each of its cold keys is its own value, and has a page of its own.
 func coldMachine(t *testing.T) (*Machine, *colddisk.FS) {
-	fs := colddisk.New(t, vfs.NewMem())
+	fs := colddisk.New(vfs.NewMem())
 	m := machineOn(t, fs)
 	for i := range coldKeys {
 		key := coldKey(i * 7 % coldKeys)
