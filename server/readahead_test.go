@@ -17,7 +17,7 @@ import (
 // scatteredKeys is the number of keys of a scattered member.
 const scatteredKeys = 120
 
-// scattered is a member with values that are only on its disk, and far from each other.
+// scattered is a member with values that are only on its disk, and far from each other. A small value shares its block with a large one.
 type scattered struct {
 	*testing.T
 	conn *grpc.ClientConn
@@ -38,7 +38,7 @@ func startScattered(t *testing.T, size int) scattered {
 	}
 	for i := range scatteredKeys {
 		key := s.key(i * 7 % scatteredKeys)
-		s.txn(put(key, s.value(key)), put([]byte("a"), make([]byte, 4<<10)), put([]byte("b"), make([]byte, 20<<10)))
+		s.txn(put(key, s.value(key)), put([]byte("b"), make([]byte, 40<<10)))
 	}
 	require.NoError(t, m.Close())
 	m, err := startIn(t.Context(), onDisk(s.fs), c, zap.NewNop())
@@ -104,6 +104,8 @@ func TestReadAhead_CallsWaitOnceForManyRecords(t *testing.T) {
 		"large gets of a write": {5000, func(s scattered) { s.getAll(fillsRoom(s), remove("b", "")) }},
 		"history":               {5000, func(s scattered) { s.watchAll(1, false) }},
 		"previous values":       {5000, func(s scattered) { s.watchAll(s.txn(remove("k", "l")).Header.Revision, true) }},
+		"small history":         {100, func(s scattered) { s.watchAll(1, false) }},
+		"small previous values": {100, func(s scattered) { s.watchAll(s.txn(remove("k", "l")).Header.Revision, true) }},
 		"sorted by value": {100, func(s scattered) {
 			res, err := call[pb.RangeResponse](s.T, s.conn, "KV/Range", &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: pb.RangeRequest_VALUE})
 			require.NoError(s, err)
@@ -126,4 +128,13 @@ func TestReadAhead_GoesOnAfterTheFirstWindow(t *testing.T) {
 	s := startScattered(t, 30_000)
 	s.getAll()
 	require.LessOrEqual(t, s.fs.Counts().Waits, 6, "3.6 MB are four windows")
+}
+
+func TestGet_SkipsALargeNeighbour(t *testing.T) {
+	t.Parallel()
+	s := startScattered(t, 100)
+	res, err := call[pb.RangeResponse](t, s.conn, "KV/Range", &pb.RangeRequest{Key: s.key(9)})
+	require.NoError(t, err)
+	require.Equal(t, s.value(s.key(9)), res.Kvs[0].Value)
+	require.Contains(t, []int{4 << 10, 8 << 10}, s.fs.Counts().Bytes)
 }

@@ -38,7 +38,7 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 		if r.Main > c.Revision.Main && (!more || bytes <= 0) {
 			return r.Main, nil
 		}
-		key, _, err := changeAt(records)
+		key, size, err := changeAt(records)
 		if err != nil {
 			return 0, fmt.Errorf("mvcc: change %v: %w", r, err)
 		}
@@ -50,7 +50,7 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 		if c.Tombstone { // its record has only the key
 			tombstone = appendKeyValue(tombstone[:0], c.key, 0, 0, 0, "", 0)
 			c.Record = tombstone
-		} else if c.Record, err = records.Value(); err != nil {
+		} else if c.Record, err = records.ValueSized(size); err != nil {
 			return 0, fmt.Errorf("mvcc: change %v: %w", r, err)
 		}
 		bytes -= len(c.Record)
@@ -131,7 +131,7 @@ func (v *View) Previous(c *Change, buf []byte) ([]byte, error) {
 	if record := v.keyspace.cache.get(old); record != nil {
 		return record, nil
 	}
-	record, _, err := v.keyspace.store.Record(old.revision(), buf)
+	record, _, err := v.keyspace.store.RecordSized(old.record(), buf)
 	switch {
 	case errors.Is(err, store.ErrNotFound) && before < v.keyspace.sweeping.Load():
 		return nil, nil

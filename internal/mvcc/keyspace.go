@@ -80,7 +80,7 @@ func (k *Keyspace) load(v *version) ([]byte, error) {
 	if v.size == 0 {
 		return nil, errors.New("the version is a tombstone")
 	}
-	kv, _, err := k.store.Record(v.revision(), make([]byte, 0, v.size))
+	kv, _, err := k.store.RecordSized(v.record(), make([]byte, 0, v.size))
 	if err == nil {
 		k.cache.put(v, kv)
 	}
@@ -190,7 +190,7 @@ func (k *Keyspace) readCold(list []*found) error {
 	}
 	wanted := make([]store.Wanted, len(list))
 	for i, f := range list {
-		wanted[i] = store.Wanted{Revision: f.version.revision(), Size: int(f.version.size)}
+		wanted[i] = f.version.record()
 	}
 	var wrong error
 	err := k.store.ReadRecords(wanted, func(i int, record []byte) { wrong = errors.Join(wrong, list[i].take(record)) })

@@ -59,7 +59,7 @@ const (
 
 // Window collects the records that are requested from the disk together. A full Window ignores further records.
 type Window struct {
-	revisions     []store.Revision
+	records       []store.Wanted
 	bytes, visits int
 }
 
@@ -81,25 +81,25 @@ func (w *Window) AddRange(v *View, r *etcdserverpb.RangeRequest, room *Room) {
 // add adds the record of a version, unless that is nil or cached. It reports whether the window has room for more.
 func (w *Window) add(v *version) bool {
 	if v != nil && v.cached.Load() == nil {
-		w.addRecord(v.revision(), int(v.size))
+		w.addRecord(v.record())
 	}
 	w.visits++
 	return !w.full()
 }
 
-func (w *Window) addRecord(r store.Revision, size int) {
+func (w *Window) addRecord(r store.Wanted) {
 	if !w.full() {
-		w.revisions, w.bytes = append(w.revisions, r), w.bytes+size
+		w.records, w.bytes = append(w.records, r), w.bytes+r.Size
 	}
 }
 
 func (w *Window) full() bool {
-	return len(w.revisions) >= windowRecords || w.bytes >= windowBytes || w.visits >= windowVisits
+	return len(w.records) >= windowRecords || w.bytes >= windowBytes || w.visits >= windowVisits
 }
 
 func (w *Window) request(s *store.Store) {
-	slices.SortFunc(w.revisions, store.Revision.Compare)
-	s.Prefetch(w.revisions...)
+	slices.SortFunc(w.records, func(a, b store.Wanted) int { return a.Revision.Compare(b.Revision) })
+	s.Prefetch(w.records...)
 }
 
 // chain has the listings of one answer.
@@ -177,7 +177,7 @@ func (a *HistoryAhead) After(v *View, c *Change, wanted func(key string) (record
 			continue
 		}
 		if unwanted = 0; size > 0 {
-			w.addRecord(a.to, size)
+			w.addRecord(store.Wanted{Revision: a.to, Size: size})
 		}
 		var old *version
 		if previous {

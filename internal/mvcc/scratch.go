@@ -58,9 +58,9 @@ func (k *Keyspace) atOnce(v *version, s *Scratch) []byte {
 	if !wanted {
 		buf = s.take(int(v.size))
 	}
-	kv, onDisk := k.store.RecordAtOnce(v.revision(), buf)
+	kv, onDisk := k.store.RecordAtOnce(v.record(), buf)
 	if s.onDisk = onDisk; onDisk && s.Prefetch {
-		k.store.Prefetch(v.revision())
+		k.store.Prefetch(v.record())
 	}
 	if kv != nil && wanted {
 		k.cache.put(v, kv)

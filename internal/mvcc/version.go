@@ -42,6 +42,11 @@ func (v *version) revision() store.Revision {
 	return store.Revision{Main: v.main, Sub: int64(v.sub &^ leasedBit)}
 }
 
+// record names the record of the version in the store.
+func (v *version) record() store.Wanted {
+	return store.Wanted{Revision: v.revision(), Size: int(v.size)}
+}
+
 // lease returns the lease of the version, or 0 for none.
 func (v *version) lease() int64 {
 	if v.sub&leasedBit == 0 {

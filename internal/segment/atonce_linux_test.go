@@ -67,7 +67,7 @@ func TestReadAtOnce_FewCallsWaitForADiskThatHangs(t *testing.T) {
 	read := func(one Record) bool {
 		reader := r.log.NewReader()
 		defer reader.Close()
-		_, ok, _ := reader.ReadAtOnce(one.Revision)
+		_, ok, _ := reader.ReadAtOnce(Wanted{one.Revision, AnySize})
 		return ok
 	}
 	synctest.Test(t, func(t *testing.T) {

@@ -19,6 +19,17 @@ const (
 	mostSpare  = 2 << 20 // a larger buffer is not kept; the record of a large request fits
 )
 
+// Wanted names a record for a read.
+type Wanted struct {
+	Revision Revision
+	// Size is the size of the value in bytes. With it, a read skips a large record that follows in the same block. A wrong
+	// size costs only time.
+	Size int
+}
+
+// AnySize is the Size of a value whose size is not known.
+const AnySize = maxValue
+
 // Reader reads the records that were in the log when it was made. It belongs to one goroutine. The files are kept until Close.
 type Reader struct {
 	log  *Log
@@ -66,39 +77,41 @@ func (r *Reader) Same(earlier *Reader) bool { return r.set.replaced == earlier.s
 // thread, and Go ends a process with 10,000 threads.
 const mostAttempts = 16
 
-// ReadAtOnce is Read without waiting for bytes from a disk. ok is false if the record is not in memory, or cannot be read. onDisk
+// ReadAtOnce is ReadSized without waiting for bytes from a disk. ok is false if the record is not in memory, or cannot be read. onDisk
 // means that the kernel lacks its bytes, or that too many other calls are reading.
 //
 // Newer kernels begin to read missing bytes, so the call may wait for room in the queue of the disk. Older ones need Prefetch.
-func (r *Reader) ReadAtOnce(rev Revision) (one Record, ok, onDisk bool) {
-	if p := r.set.find(rev); p != nil {
-		attempts := r.log.attempts.Add(1)
-		defer r.log.attempts.Add(-1)
-		if attempts > mostAttempts {
-			return one, false, true
-		}
-		begin, end := p.block(rev)
-		if n := end - begin; n > mostAhead || n == 0 {
-			return one, false, false
-		} else if int64(cap(r.buf)) < n {
-			r.buf = make([]byte, n)
-		}
-		r.part, r.begin, r.buf, r.requested = p, begin, r.buf[:end-begin], false
-		if ok, onDisk := readAtOnce(p.reads, r.buf, begin); !ok {
-			r.part = nil
-			return one, false, onDisk
-		}
+func (r *Reader) ReadAtOnce(w Wanted) (one Record, ok, onDisk bool) {
+	p := r.set.find(w.Revision)
+	if p == nil {
+		one, err := r.ReadSized(w) // from the tail
+		return one, err == nil, false
 	}
-	one, err := r.Read(rev)
+	attempts := r.log.attempts.Add(1)
+	defer r.log.attempts.Add(-1)
+	if attempts > mostAttempts {
+		return one, false, true
+	}
+	begin, enough, _ := p.extent(w)
+	if n := enough - begin; n > mostAhead || n == 0 {
+		return one, false, false
+	}
+	r.ahead, r.requested = 0, false
+	r.place(p, begin, enough)
+	if ok, onDisk := readAtOnce(p.reads, r.buf, begin); !ok {
+		r.part = nil
+		return one, false, onDisk
+	}
+	one, err := p.search(r.buf, w.Revision)
 	return one, err == nil, false
 }
 
-// mostPrefetched limits the bytes of one call of Prefetch. The block of a small record may end with a large one.
+// mostPrefetched limits the bytes of one call of Prefetch.
 const mostPrefetched = 2 * scanAhead
 
 // Prefetch makes the disk begin to read the records of ascending revisions, as far as segments have them. Neighbours share
 // a request. It may wait for room in the queue of the disk. A later read reports errors.
-func (r *Reader) Prefetch(revs ...Revision) {
+func (r *Reader) Prefetch(list ...Wanted) {
 	var open *part // its bytes from begin to end are not requested yet
 	var begin, end, done int64
 	flush := func() {
@@ -107,17 +120,17 @@ func (r *Reader) Prefetch(revs ...Revision) {
 			done += end - begin
 		}
 	}
-	for _, rev := range revs {
-		p := r.set.find(rev)
+	for _, w := range list {
+		p := r.set.find(w.Revision)
 		if p == nil || done+end-begin >= mostPrefetched {
 			continue
 		}
-		from, to := p.block(rev)
+		from, to, _ := p.extent(w)
 		if p != open || from > end+leastSkipped {
 			flush()
-			open, begin = p, from
+			open, begin, end = p, from, to
 		}
-		end = to
+		end = max(end, to) // an earlier record of the block may be larger
 	}
 	flush()
 }
@@ -128,20 +141,20 @@ func (l *Log) Waits() uint64 { return l.waits.Load() }
 
 // Read returns the record of a revision. Its value is valid until the next call. A record that is not needed any more
 // may or may not be found. Errors: ErrNotFound, a DamageError.
-func (r *Reader) Read(rev Revision) (Record, error) { return r.read(rev, maxValue, true) }
+func (r *Reader) Read(rev Revision) (Record, error) { return r.ReadSized(Wanted{rev, AnySize}) }
 
-// ReadSized is Read for a value of size bytes. It does not read a large record that follows in the same block. A wrong
-// size costs only time.
-func (r *Reader) ReadSized(rev Revision, size int) (Record, error) { return r.read(rev, size, true) }
+// ReadSized is Read for a value of a known size.
+func (r *Reader) ReadSized(w Wanted) (Record, error) { return r.read(w, true) }
 
 // Request is like ReadSized, but it may return ErrRequested instead of waiting for the disk. The caller can request more records meanwhile,
 // and then calls ReadSized for each. A disk serves many requests at once in little more time than one.
-func (r *Reader) Request(rev Revision, size int) (Record, error) {
+func (r *Reader) Request(w Wanted) (Record, error) {
 	r.listing = true
-	return r.read(rev, size, false)
+	return r.read(w, false)
 }
 
-func (r *Reader) read(rev Revision, size int, wait bool) (Record, error) {
+func (r *Reader) read(w Wanted, wait bool) (Record, error) {
+	rev := w.Revision
 	if n := len(r.tail); n > 0 && rev.Main >= r.tail[0].Revision.Main {
 		if i := sort.Search(n, func(i int) bool { return r.tail[i].Revision.Compare(rev) >= 0 }); i < n && r.tail[i].Revision == rev {
 			return r.tail[i], nil
@@ -155,11 +168,11 @@ func (r *Reader) read(rev Revision, size int, wait bool) (Record, error) {
 	if p == nil {
 		return Record{}, ErrNotFound
 	}
-	begin, end := p.block(rev)
+	begin, enough, end := p.extent(w)
 	if begin == end {
 		return Record{}, ErrNotFound
 	}
-	if enough := begin + blockBytes + recordBytes + int64(size); enough+leastSkipped < end {
+	if enough < end {
 		head, err := r.load(p, begin, enough, wait)
 		if err != nil {
 			return Record{}, err
@@ -180,6 +193,16 @@ const leastScanned = 64 << 10
 
 // leastSkipped is the fewest bytes at the end of a block that a read leaves out.
 const leastSkipped = 4 << 10
+
+// extent returns the offsets of the block that would contain a record, like block. If its size is right, the record ends before enough.
+// That may not hold for the larger blocks of earlier versions.
+func (p *part) extent(w Wanted) (begin, enough, end int64) {
+	begin, end = p.block(w.Revision)
+	if enough = begin + blockBytes + recordBytes + int64(w.Size); enough+leastSkipped < end {
+		return begin, enough, end
+	}
+	return begin, end, end
+}
 
 // search returns the record of a revision in a block.
 func (p *part) search(block []byte, rev Revision) (Record, error) {

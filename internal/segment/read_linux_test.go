@@ -69,11 +69,11 @@ func TestRead_OnlyAScanOfTheDiskRequestsLaterRecords(t *testing.T) {
 	requested(0) // Request must find this record in memory
 	list := r.log.NewReader()
 	defer list.Close()
-	_, err := list.Request(r.needed[0].Revision, size)
+	_, err := list.Request(Wanted{r.needed[0].Revision, size})
 	require.NoError(t, err)
 	f.end = 0
 	for _, want := range r.needed[25:28] {
-		_, err = list.ReadSized(want.Revision, size)
+		_, err = list.ReadSized(Wanted{want.Revision, size})
 		require.NoError(t, err)
 	}
 	require.Zero(t, f.end, "a list")

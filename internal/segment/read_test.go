@@ -42,12 +42,12 @@ func TestReadSized_SkipsALargeNeighbour(t *testing.T) {
 	} {
 		m.calls, m.bytes = 0, 0
 		read, want := r.log.NewReader(), r.needed[c.record]
-		got, err := read.ReadSized(want.Revision, c.size)
+		got, err := read.ReadSized(Wanted{want.Revision, c.size})
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 		require.Equal(t, c.calls, m.calls)
 		require.Less(t, m.bytes, c.bytes)
-		_, err = read.ReadSized(Revision{1, 3}, c.size)
+		_, err = read.ReadSized(Wanted{Revision{1, 3}, c.size})
 		require.ErrorIs(t, err, ErrNotFound)
 		require.NoError(t, read.Close())
 	}
@@ -71,7 +71,7 @@ func TestReader_DoesNotReuseItsBufferAfterAFailedRead(t *testing.T) {
 	read := r.log.NewReader()
 	defer read.Close()
 	r.same(read, r.needed[0])
-	_, ok, _ := read.ReadAtOnce(r.needed[1].Revision)
+	_, ok, _ := read.ReadAtOnce(Wanted{r.needed[1].Revision, AnySize})
 	require.False(t, ok, "the simulated disk has no reads that do not wait")
 	r.same(read, r.needed[1])
 

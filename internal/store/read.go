@@ -27,29 +27,37 @@ type reader struct {
 	inEngine atomic.Bool // there may be records in the engine
 }
 
+// Wanted names a record and its size.
+type Wanted = segment.Wanted
+
 // Record reads one record and returns its value in buf, or in a new slice if buf is nil or too small.
 func (r *reader) Record(rev Revision, buf []byte) (value []byte, tombstone bool, err error) {
+	return r.RecordSized(Wanted{Revision: rev, Size: segment.AnySize}, buf)
+}
+
+// RecordSized is Record for a record of a known size.
+func (r *reader) RecordSized(w Wanted, buf []byte) (value []byte, tombstone bool, err error) {
 	if err := r.enter(); err != nil {
 		return nil, false, err
 	}
 	defer r.leave()
-	value, tombstone, err = r.record(rev, buf)
+	value, tombstone, err = r.record(w, buf)
 	if err != nil && !errors.Is(err, ErrNotFound) {
-		err = fmt.Errorf("store: read record %v: %w", rev, err)
+		err = fmt.Errorf("store: read record %v: %w", w.Revision, err)
 	}
 	return value, tombstone, err
 }
 
 // RecordAtOnce appends a record to buf. It returns nil if the read would wait for a disk, or fails for any reason.
 // onDisk is as for segment.Reader.ReadAtOnce.
-func (r *reader) RecordAtOnce(rev Revision, buf []byte) (record []byte, onDisk bool) {
+func (r *reader) RecordAtOnce(w Wanted, buf []byte) (record []byte, onDisk bool) {
 	if r.enter() != nil {
 		return nil, false
 	}
 	defer r.leave()
 	records := r.records.NewReader()
 	defer records.Close()
-	one, ok, onDisk := records.ReadAtOnce(rev)
+	one, ok, onDisk := records.ReadAtOnce(w)
 	if !ok {
 		return nil, onDisk
 	}
@@ -57,24 +65,24 @@ func (r *reader) RecordAtOnce(rev Revision, buf []byte) (record []byte, onDisk b
 }
 
 // Prefetch is segment.Reader.Prefetch. It does nothing if the store cannot be read any more.
-func (r *reader) Prefetch(revs ...Revision) {
+func (r *reader) Prefetch(list ...Wanted) {
 	if r.enter() != nil {
 		return
 	}
 	defer r.leave()
 	records := r.records.NewReader()
 	defer records.Close()
-	records.Prefetch(revs...)
+	records.Prefetch(list...)
 }
 
 // Waits is segment.Log.Waits.
 func (r *reader) Waits() uint64 { return r.records.Waits() }
 
-func (r *reader) record(rev Revision, buf []byte) (value []byte, tombstone bool, err error) {
+func (r *reader) record(w Wanted, buf []byte) (value []byte, tombstone bool, err error) {
 	inEngine := r.inEngine.Load()
 	for {
 		records := r.records.NewReader()
-		one, err := records.Read(rev)
+		one, err := records.ReadSized(w)
 		if err == nil {
 			value = append(buf[:0], one.Value...)
 		}
@@ -89,7 +97,7 @@ func (r *reader) record(rev Revision, buf []byte) (value []byte, tombstone bool,
 		inEngine = false
 		var key [recordKeyBytes + 1]byte
 		for _, tombstone := range [...]bool{false, true} {
-			if value, ok, err := r.get(appendRecordKey(key[:0], rev, tombstone), buf); err != nil || ok {
+			if value, ok, err := r.get(appendRecordKey(key[:0], w.Revision, tombstone), buf); err != nil || ok {
 				return value, tombstone, err
 			}
 		}
@@ -304,11 +312,14 @@ func (r *reader) oldRecords() (*pebble.Iterator, error) {
 }
 
 // Value returns the value at the cursor, valid until the next call of a method. It is read from disk only when asked for.
-func (c *Records) Value() ([]byte, error) {
+func (c *Records) Value() ([]byte, error) { return c.ValueSized(segment.AnySize) }
+
+// ValueSized is Value for a value of size bytes; see Wanted.
+func (c *Records) ValueSized(size int) ([]byte, error) {
 	if c.values == nil {
 		return c.Cursor.Value()
 	}
-	one, err := c.values.Read(c.revision)
+	one, err := c.values.ReadSized(Wanted{Revision: c.revision, Size: size})
 	if errors.Is(err, segment.ErrNotFound) && c.old != nil {
 		var key [recordKeyBytes + 1]byte
 		want := appendRecordKey(key[:0], c.revision, c.tombstone)
@@ -397,13 +408,6 @@ func (r *reader) meta(name string, durable bool) *SpaceCursor {
 	return &SpaceCursor{r.cursor(key, append(key[:len(key):len(key)], 0), durable)}
 }
 
-// Wanted names a record for ReadRecords.
-type Wanted struct {
-	Revision Revision
-	// Size is the size of the record in bytes. A wrong size costs only time.
-	Size int
-}
-
 // ReadRecords reads the records of live versions with ascending revisions. It calls fn once for each, in any order,
 // with its index in list. The value is valid during the call. This costs less than separate reads, and the records that
 // are not in memory are requested from the disk all at once.
@@ -414,10 +418,10 @@ func (r *reader) ReadRecords(list []Wanted, fn func(i int, value []byte)) error 
 	defer r.leave()
 	records := r.records.NewReader()
 	defer records.Close()
-	read := func(i int, from func(*segment.Reader, Revision, int) (segment.Record, error)) error {
-		one, err := from(records, list[i].Revision, list[i].Size)
+	read := func(i int, from func(*segment.Reader, Wanted) (segment.Record, error)) error {
+		one, err := from(records, list[i])
 		if errors.Is(err, segment.ErrNotFound) {
-			one.Value, _, err = r.record(list[i].Revision, nil)
+			one.Value, _, err = r.record(list[i], nil)
 		}
 		if err == nil {
 			fn(i, one.Value)

@@ -2,22 +2,20 @@ package segment
 
 import (
 	"bytes"
-	"os"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 )
 
-// partlyCached is a file of which only the first bytes are in memory: reads that must not wait get a shorter copy.
+// partlyCached is a file of which only the first bytes are in memory.
 type partlyCached struct {
 	meter
-	head                *os.File
+	cached              int64
 	requests, requested int64
 }
 
-func (f *partlyCached) Fd() uintptr { return f.head.Fd() }
+func (f *partlyCached) InMemory(offset, n int64) bool { return offset+n <= f.cached }
 
 func (f *partlyCached) Prefetch(_, n int64) error {
 	f.requests, f.requested = f.requests+1, f.requested+n
@@ -26,8 +24,9 @@ func (f *partlyCached) Prefetch(_, n int64) error {
 
 const partlySize = 5000
 
-// newPartlyCached returns a reader of 1,000 records of partlySize bytes. The first cached ones are in memory.
-func newPartlyCached(t *testing.T, cached int) (*Reader, []Record, *partlyCached) {
+// newPartlyCached returns a reader of 1,000 records. Their values have the given sizes, and then partlySize bytes. The first
+// cached ones are in memory.
+func newPartlyCached(t *testing.T, cached int, sizes ...int) (*Reader, []Record, *partlyCached) {
 	log := New(Options{FS: vfs.Default, Dir: t.TempDir(), Bytes: 64 << 20})
 	require.NoError(t, log.Open((&rig{}).newest))
 	t.Cleanup(func() { require.NoError(t, log.Close(false)) })
@@ -35,21 +34,14 @@ func newPartlyCached(t *testing.T, cached int) (*Reader, []Record, *partlyCached
 	for i := range int64(1000) {
 		records = append(records, Record{Revision{Main: i + 1}, false, bytes.Repeat([]byte{byte(i)}, partlySize)})
 	}
+	for i, size := range sizes {
+		records[i].Value = make([]byte, size)
+	}
 	log.Append(records)
 	require.NoError(t, log.Flush())
 	p := &log.mu.now.parts[0]
 	end, _ := p.block(records[cached].Revision)
-	b := make([]byte, end)
-	require.NoError(t, p.read(b, 0))
-	head, err := os.CreateTemp(t.TempDir(), "")
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, head.Close()) })
-	_, err = head.Write(b)
-	require.NoError(t, err)
-	if _, err := unix.Preadv2(int(head.Fd()), [][]byte{{0}}, 0, unix.RWF_NOWAIT); err != nil {
-		t.Skipf("the file system has no reads that do not wait: %v", err)
-	}
-	f := &partlyCached{meter: meter{File: p.reads}, head: head}
+	f := &partlyCached{meter: meter{File: p.reads}, cached: end}
 	p.reads = f
 	r := log.NewReader()
 	t.Cleanup(func() { require.NoError(t, r.Close()) })
@@ -58,13 +50,14 @@ func newPartlyCached(t *testing.T, cached int) (*Reader, []Record, *partlyCached
 
 func TestPrefetch_JoinsNeighboursAndLimitsItsBytes(t *testing.T) {
 	r, records, f := newPartlyCached(t, 0)
-	r.Prefetch(Revision{Main: 1}, Revision{Main: 2}, Revision{Main: 3}, Revision{Main: 10}, Revision{Main: 5000})
+	at := func(main int64) Wanted { return Wanted{Revision{Main: main}, partlySize} }
+	r.Prefetch(at(1), at(2), at(3), at(10), at(5000))
 	require.EqualValues(t, 2, f.requests)
 	require.InEpsilon(t, 4*partlySize, f.requested, 0.01)
 
-	var all []Revision
+	var all []Wanted
 	for _, one := range records {
-		all = append(all, one.Revision)
+		all = append(all, at(one.Revision.Main))
 	}
 	f.requested = 0
 	r.Prefetch(all...)
@@ -77,17 +70,29 @@ func TestRead_DoesNotWaitForBytesThatItReadsAhead(t *testing.T) {
 		got, err := r.Read(records[i].Revision)
 		require.NoError(t, err)
 		require.Equal(t, records[i], got)
-		require.Equal(t, waits, f.calls)
+		require.Equal(t, i+1, f.calls)
 		require.EqualValues(t, waits, r.log.Waits())
 	}
 }
 
 func TestReadSized_WaitsOnlyForTheRequestedBytes(t *testing.T) {
 	r, records, f := newPartlyCached(t, 0)
-	_, err := r.Request(records[5].Revision, partlySize)
+	_, err := r.Request(Wanted{records[5].Revision, partlySize})
 	require.ErrorIs(t, err, ErrRequested)
-	got, err := r.ReadSized(records[5].Revision, partlySize)
+	got, err := r.ReadSized(Wanted{records[5].Revision, partlySize})
 	require.NoError(t, err)
 	require.Equal(t, records[5], got)
 	require.EqualValues(t, f.requested, f.bytes)
+}
+
+func TestReadAtOnce_SkipsALargeNeighbour(t *testing.T) {
+	r, records, f := newPartlyCached(t, 1, 100, 1<<20)
+	f.cached = 4 << 10
+	got, ok, _ := r.ReadAtOnce(Wanted{records[0].Revision, 100})
+	require.True(t, ok)
+	require.Equal(t, records[0], got)
+
+	_, ok, _ = r.ReadAtOnce(Wanted{records[1].Revision, 100})
+	require.False(t, ok, "a wrong size")
+	require.Zero(t, r.log.Waits())
 }
