@@ -44,6 +44,7 @@ type Call struct {
 	headersSent bool
 	ended       bool // endBlock follows the queue
 	lingers     bool // everything is sent, but the client has not closed its half (web only)
+	delayed     bool // it counts in conn.delayed
 	code        codes.Code
 
 	queue      [][]byte // DATA that waits for the client's windows
@@ -100,6 +101,20 @@ func (call *Call) KeepPayload() *Call {
 	call.whole = true
 	return call.Keep()
 }
+
+// MarkDelayed makes a kept call count in Conn.Delayed until it ends. With that count, a handler can limit what the calls
+// of one connection wait for.
+func (call *Call) MarkDelayed() {
+	call.conn.mu.Lock()
+	defer call.conn.mu.Unlock()
+	if !call.closed && !call.delayed {
+		call.delayed = true
+		call.conn.delayed.Add(1)
+	}
+}
+
+// Delayed returns the number of open calls for which MarkDelayed was called. It takes no lock.
+func (c *Conn) Delayed() int { return int(c.delayed.Load()) }
 
 // SetUserData stores a value with the call. It must not run concurrently with UserData.
 func (call *Call) SetUserData(mark any) {
@@ -433,6 +448,9 @@ func (c *Conn) closeLocked(call *Call) {
 	call.closed = true
 	delete(c.mu.calls, call.id)
 	c.mu.headers -= call.headerBytes()
+	if call.delayed {
+		c.delayed.Add(-1)
+	}
 	if call.heapIndex > 0 {
 		c.mu.deadlines.remove(call)
 	}

@@ -20,12 +20,13 @@ import (
 // Conn is an HTTP/2 connection. Handlers get it from Call.Conn: it has the addresses, the TLS
 // state and the value from Options.NewState.
 type Conn struct {
-	s     *Server
-	nc    net.Conn             // nil if local is set
-	tls   *tls.ConnectionState // nil on a plain connection
-	state any
-	local *local // set for a call from inside the process; see local.go
-	shard uint32 // see Call.Shard
+	s       *Server
+	nc      net.Conn             // nil if local is set
+	tls     *tls.ConnectionState // nil on a plain connection
+	state   any
+	local   *local       // set for a call from inside the process; see local.go
+	shard   uint32       // see Call.Shard
+	delayed atomic.Int32 // see Delayed
 
 	protocols Protocols  // of the listener
 	webTurn   sync.Mutex // held while an inline method answers a web request; see LocalCall

@@ -9,7 +9,9 @@ import (
 	"etcd.alt/internal/rpc"
 )
 
-// A get is cold if its small record is only on the disk. After a barrier, each small range that the cache cannot answer counts as cold.
+// A get is cold if its small record is only on the disk. After a barrier, and above maxConnectionReads, each small range
+// that the cache cannot answer counts as cold.
+//
 // One worker requests the records of a group of cold gets from the disk, waits once, and sends the replies together.
 
 // maxColdGroup limits a group, and so the gets that one slow read can delay.

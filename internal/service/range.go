@@ -76,6 +76,10 @@ const (
 	rangeNeedsWorker                     // the range is too large, or some of its records are not in memory
 )
 
+// maxConnectionReads limits the open calls of a connection for which its goroutine has missed a record in the page cache. With newer
+// kernels, each miss starts a read. If these filled the queue of the disk, the next attempt would block all calls of the connection.
+const maxConnectionReads = 32
+
 // tryRange answers a range if that is quick and does not wait for the disk. On a worker, it requests a missing record
 // from the disk. For the metrics, the read has started at began, by the clock of c.
 func (s *Service) tryRange(c *rpc.Call, r *etcdserverpb.RangeRequest, place rangePlace, began time.Duration) rangeOutcome {
@@ -86,9 +90,15 @@ func (s *Service) tryRange(c *rpc.Call, r *etcdserverpb.RangeRequest, place rang
 		return rangeHandled
 	}
 	kept := place != onConnection
-	scratch := mvcc.Scratch{CacheOnly: place == afterBarrier, Prefetch: place == onWorker}
+	scratch := mvcc.Scratch{
+		CacheOnly: place == afterBarrier || place == onConnection && c.Conn().Delayed() >= maxConnectionReads,
+		Prefetch:  place == onWorker,
+	}
 	defer scratch.Release()
 	res, ok, err := view.Keys.RangeCached(r, &scratch)
+	if place == onConnection && scratch.OnDisk() && !scratch.CacheOnly {
+		c.Keep().MarkDelayed()
+	}
 	switch {
 	case err != nil && !outdated(err):
 		s.counts.ranged(c, began, err)
@@ -103,7 +113,7 @@ func (s *Service) tryRange(c *rpc.Call, r *etcdserverpb.RangeRequest, place rang
 			s.noteSlowRange(c, r, len(res.KVs), reply.SizeVT(), nil)
 		}
 		c.Reply(reply)
-	case scratch.OnDisk() && (len(r.RangeEnd) == 0 || place == afterBarrier):
+	case scratch.OnDisk() && (len(r.RangeEnd) == 0 || scratch.CacheOnly):
 		return rangeIsColdGet
 	default:
 		return rangeNeedsWorker

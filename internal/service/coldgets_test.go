@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -28,24 +26,12 @@ import (
 
 const coldKeys = maxColdGroup + 4
 
-// uncached is a file system on which each read that must not wait returns no bytes. Such reads use the descriptor
-// of a file, and get that of an empty one.
+// uncached is a file system on which each read that must not wait returns no bytes.
 type uncached struct {
 	vfs.FS
-	empty                *os.File
 	queue                sync.RWMutex // while it is locked, such reads hang
 	attempts, prefetches atomic.Int64
 	onRead               atomic.Pointer[func()] // is called in the next read that waits
-}
-
-func newUncached(t *testing.T) *uncached {
-	empty, err := os.CreateTemp(t.TempDir(), "")
-	require.NoError(t, err)
-	t.Cleanup(func() { empty.Close() })
-	if _, err := unix.Preadv2(int(empty.Fd()), [][]byte{{0}}, 0, unix.RWF_NOWAIT); err != nil {
-		t.Skipf("the file system has no reads that do not wait: %v", err)
-	}
-	return &uncached{FS: vfs.NewMem(), empty: empty}
 }
 
 func (u *uncached) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
@@ -61,11 +47,11 @@ type uncachedFile struct {
 	fs *uncached
 }
 
-func (f uncachedFile) Fd() uintptr {
+func (f uncachedFile) InMemory(_, _ int64) bool {
 	f.fs.attempts.Add(1)
 	f.fs.queue.RLock()
 	defer f.fs.queue.RUnlock()
-	return f.fs.empty.Fd()
+	return false
 }
 
 func (f uncachedFile) Prefetch(int64, int64) error {
@@ -88,7 +74,7 @@ type coldMember struct {
 }
 
 func newColdMember(t *testing.T) coldMember {
-	fs := newUncached(t)
+	fs := &uncached{FS: vfs.NewMem()}
 	m := coldMember{newForgetfulOn(t, fs, func(*Config) {}), fs}
 	for i := range coldKeys {
 		m.put(i)
@@ -119,14 +105,19 @@ func (m coldMember) get(conn *grpc.ClientConn, i int, serializable bool) error {
 	return err
 }
 
+// pauseWorkers makes jobs wait until w.start is called.
+func pauseWorkers(w *workers) {
+	w.stop()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.closed = false
+}
+
 // burst stops the getters, and gets all keys as one burst, each on a connection of its own. It returns when one group is
 // queued and another one is open.
 func (m coldMember) burst() <-chan error {
 	t, w, cold := m.t, &m.service.getters, &m.service.c.Answers.cold
-	w.stop()
-	w.mu.Lock()
-	w.mu.closed = false
-	w.mu.Unlock()
+	pauseWorkers(w)
 	server, err := rpc.NewServer(rpc.Options{Methods: m.service.Methods(), NewState: access.NewConnState, Ended: m.service.Ended})
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", testmember.FreeAddress(t))
@@ -292,4 +283,28 @@ func TestColdGets_KeepTheLimitOfTheOtherWorkers(t *testing.T) {
 	w.mu.Unlock()
 	err := m.conn.Invoke(t.Context(), "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: []byte("8"), RangeEnd: []byte("a")}, &pb.RangeResponse{})
 	require.ErrorContains(t, err, errs.TooManyRequests.Error())
+}
+
+func TestColdGets_OfOneConnectionDoNotFillTheQueueOfTheDisk(t *testing.T) {
+	const gets = 3 * maxConnectionReads
+	m := newColdMember(t)
+	w := &m.service.getters
+	for range 2 { // calls that have ended do not count
+		pauseWorkers(w)
+		m.fs.attempts.Store(0)
+		results := make(chan error, gets)
+		for i := range gets {
+			go func() { results <- m.get(m.conn, i%coldKeys, true) }()
+		}
+		require.Eventually(t, func() bool {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			return len(w.mu.jobs)+w.mu.others == gets
+		}, 30*time.Second, time.Millisecond)
+		require.EqualValues(t, maxConnectionReads, m.fs.attempts.Load())
+		w.start()
+		for range gets {
+			require.NoError(t, <-results)
+		}
+	}
 }
