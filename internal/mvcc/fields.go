@@ -20,13 +20,14 @@ const pieceBytes = 64 << 10
 // WriteFields writes the records of a pinned listing as a repeated field of a message, in the order
 // of the answer. Each record is read directly to its place in the message.
 func (l *Listing) WriteFields(field protowire.Number, out Output) error {
+	r := turnReader{Listing: l}
 	var list []found
 	size := 0
 	flush := func() error {
 		if len(list) == 0 {
 			return nil
 		}
-		err := l.writePiece(field, list, size, out)
+		err := r.writePiece(field, list, size, out)
 		clear(list)
 		list, size = list[:0], 0
 		return err
@@ -47,16 +48,16 @@ func (l *Listing) WriteFields(field protowire.Number, out Output) error {
 	return flush()
 }
 
-func (l *Listing) writePiece(field protowire.Number, list []found, size int, out Output) error {
+func (r *turnReader) writePiece(field protowire.Number, list []found, size int, out Output) error {
 	b, err := out.Buffer(size)
 	if err != nil {
 		return err
 	}
-	k := l.view.keyspace
+	k := r.view.keyspace
 	var cold []*found
 	for i := range list {
 		f := &list[i]
-		kv, n := f.kv, l.sizeOf(*f)
+		kv, n := f.kv, r.sizeOf(*f)
 		b = protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(n))
 		f.kv = b[len(b) : len(b)+n : len(b)+n]
 		b = b[:len(b)+n]
@@ -69,10 +70,9 @@ func (l *Listing) writePiece(field protowire.Number, list []found, size int, out
 			return err
 		}
 	}
-	if len(cold) > 0 {
-		if err := k.readInPlace(cold, l.done, l.beginRead); err != nil {
-			return err
-		}
+	sortByRevision(cold)
+	if err := r.read(list, cold); err != nil {
+		return err
 	}
 	return out.Send(b)
 }
@@ -84,15 +84,4 @@ func (f *found) take(record []byte) error {
 	}
 	copy(f.kv, record)
 	return nil
-}
-
-// readInPlace reads records from the store to their places in the message. It waits for a turn,
-// like loadInTurn.
-func (k *Keyspace) readInPlace(list []*found, done <-chan struct{}, turn func()) error {
-	if err := k.takeTurn(done, turn); err != nil {
-		return err
-	}
-	defer k.endTurn()
-	sortByRevision(list)
-	return k.readCold(list)
 }

@@ -102,51 +102,18 @@ func (k *Keyspace) loadMany(list []found, buf []byte) ([]byte, error) {
 	}
 	buf = placeIn(buf, cold)
 	if len(cold) < 2*aloneBelow {
-		return buf, k.readCold(cold)
+		_, err := k.readCold(cold)
+		return buf, err
 	}
 	// The halves are in different blocks of the store.
 	var err error
 	var other sync.WaitGroup
 	half := len(cold) / 2
-	other.Go(func() { err = k.readCold(cold[half:]) })
-	first := k.readCold(cold[:half])
+	other.Go(func() { _, err = k.readCold(cold[half:]) })
+	_, first := k.readCold(cold[:half])
 	other.Wait()
 	return buf, errors.Join(first, err)
 }
-
-// fewTurns is how many lists may read the disk at the same time, unless GOMAXPROCS is higher.
-const fewTurns = 4
-
-// loadInTurn is like loadMany, for lists of any length. At most max(fewTurns, GOMAXPROCS) lists read the disk
-// at the same time, so that a thousand of them do not delay all other reads. If any record is not cached,
-// loadInTurn waits for a slot and then calls the turn callback. If done is closed first, it returns
-// context.Canceled. The records are in buf, or in the larger buffer that it returns.
-func (k *Keyspace) loadInTurn(list []found, done <-chan struct{}, turn func(), buf []byte) ([]byte, error) {
-	cold := k.warm(list)
-	if len(cold) == 0 {
-		return buf, nil
-	}
-	if err := k.takeTurn(done, turn); err != nil {
-		return buf, err
-	}
-	defer k.endTurn()
-	buf = placeIn(buf, cold)
-	return buf, k.readCold(cold)
-}
-
-// takeTurn waits until this list may read the disk; see loadInTurn. The caller must call endTurn,
-// unless takeTurn has returned an error.
-func (k *Keyspace) takeTurn(done <-chan struct{}, turn func()) error {
-	select {
-	case k.turns <- struct{}{}:
-	case <-done:
-		return context.Canceled
-	}
-	turn()
-	return nil
-}
-
-func (k *Keyspace) endTurn() { <-k.turns }
 
 // warm fills in the cached records, and returns the others in the order of their revisions.
 func (k *Keyspace) warm(list []found) (cold []*found) {
@@ -184,15 +151,16 @@ func placeIn(buf []byte, list []*found) []byte {
 }
 
 // readCold reads records from the store to their places. They must be in the order of their revisions.
-func (k *Keyspace) readCold(list []*found) error {
+// onDisk is the number of records that were not in memory.
+func (k *Keyspace) readCold(list []*found) (onDisk int, err error) {
 	if len(list) == 0 {
-		return nil
+		return 0, nil
 	}
 	wanted := make([]store.Wanted, len(list))
 	for i, f := range list {
 		wanted[i] = f.version.record()
 	}
 	var wrong error
-	err := k.store.ReadRecords(wanted, func(i int, record []byte) { wrong = errors.Join(wrong, list[i].take(record)) })
-	return errors.Join(err, wrong)
+	onDisk, err = k.store.ReadRecords(wanted, func(i int, record []byte) { wrong = errors.Join(wrong, list[i].take(record)) })
+	return onDisk, errors.Join(err, wrong)
 }

@@ -339,13 +339,15 @@ func (l *Listing) portion(fn func(record []byte) error) *portion {
 			return err
 		})}
 	}
+	r := turnReader{Listing: l}
 	var buf []byte
-	return &portion{most: firstPortion, full: each(func(list []found) (err error) {
+	return &portion{most: firstPortion, full: each(func(list []found) error {
 		if l.done == nil { // fn may keep the records, so buf is not reused
 			buf = nil
 		}
-		buf, err = l.view.keyspace.loadInTurn(list, l.done, l.beginRead, buf)
-		return err
+		cold := l.view.keyspace.warm(list)
+		buf = placeIn(buf, cold)
+		return r.read(list, cold)
 	})}
 }
 

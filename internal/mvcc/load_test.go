@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/errs"
@@ -23,7 +24,7 @@ func everything(rev int64) *etcdserverpb.RangeRequest {
 	return &etcdserverpb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: rev}
 }
 
-func open(t testing.TB, fs *disk.FS) *store.Store {
+func open(t testing.TB, fs vfs.FS) *store.Store {
 	t.Helper()
 	s, err := store.Open(store.Options{FS: fs, Dir: "store"})
 	require.NoError(t, err)

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"errors"
 	"slices"
 
 	"etcd.alt/api/etcdserverpb"
@@ -120,28 +119,37 @@ func Chain(listings []*Listing) {
 	}
 }
 
-var errWindowFull = errors.New("mvcc: the window is full")
-
 // beginRead is called before a listing reads records. A pinned listing has its turn by then.
 func (l *Listing) beginRead() {
 	if l.turn != nil {
 		l.turn()
 	}
 	if c := l.chain; c != nil {
-		c.ahead.Before(l.next, len(c.listings), func(w *Window, step int) { w.addListing(c.listings[step]) })
+		c.ahead.Before(l.next, len(c.listings), func(w *Window, step int) { w.addListing(c.listings[step], 0, "", windowVisits) })
 	}
 }
 
-func (w *Window) addListing(l *Listing) {
-	if l.request.KeysOnly {
-		return
+// addListing adds up to most records of a listing, after its first n. If n > 0, last is the key of the last of these. It returns
+// how many records it has passed, including cached ones.
+func (w *Window) addListing(l *Listing, n int, last string, most int) (passed int) {
+	left := min(most, l.Records()-n)
+	if l.request.KeysOnly || left <= 0 {
+		return 0
 	}
-	_ = l.selected(func(f found) error { // it returns only the errors of this function
-		if f.kv == nil && !w.add(f.version) {
-			return errWindowFull
-		}
-		return nil
-	})
+	add := func(f found) bool {
+		passed++
+		return (f.kv != nil || w.add(f.version)) && passed < left
+	}
+	if !l.walked {
+		slices.Values(l.list[n:])(add)
+		return passed
+	}
+	rest := l.span
+	if n > 0 {
+		rest.lo = last + "\x00"
+	}
+	l.view.eachLive(rest, l.revision, add)
+	return passed
 }
 
 // HistoryAhead is like ReadAhead, for successive calls of View.Changes and View.Previous. The zero value is ready for use.

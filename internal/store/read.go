@@ -410,10 +410,10 @@ func (r *reader) meta(name string, durable bool) *SpaceCursor {
 
 // ReadRecords reads the records of live versions with ascending revisions. It calls fn once for each, in any order,
 // with its index in list. The value is valid during the call. This costs less than separate reads, and the records that
-// are not in memory are requested from the disk all at once.
-func (r *reader) ReadRecords(list []Wanted, fn func(i int, value []byte)) error {
+// are not in memory are requested from the disk all at once. onDisk is their number.
+func (r *reader) ReadRecords(list []Wanted, fn func(i int, value []byte)) (onDisk int, err error) {
 	if err := r.enter(); err != nil {
-		return err
+		return 0, err
 	}
 	defer r.leave()
 	records := r.records.NewReader()
@@ -434,13 +434,13 @@ func (r *reader) ReadRecords(list []Wanted, fn func(i int, value []byte)) error 
 		if err := read(i, (*segment.Reader).Request); errors.Is(err, segment.ErrRequested) {
 			requested = append(requested, i)
 		} else if err != nil {
-			return failed(err)
+			return 0, failed(err)
 		}
 	}
 	for _, i := range requested {
 		if err := read(i, (*segment.Reader).ReadSized); err != nil {
-			return failed(err)
+			return 0, failed(err)
 		}
 	}
-	return nil
+	return len(requested), nil
 }

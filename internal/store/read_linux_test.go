@@ -55,10 +55,11 @@ func TestReadRecords_RequestsMissingRecordsTogether(t *testing.T) {
 		for _, rev := range revs {
 			list = append(list, Wanted{Revision: rev}) // the size is only a hint
 		}
-		require.NoError(t, s.ReadRecords(list, func(i int, got []byte) {
+		_, err = s.ReadRecords(list, func(i int, got []byte) {
 			order = append(order, i)
 			require.Equal(t, value(revs[i]), got)
-		}))
+		})
+		require.NoError(t, err)
 		require.Len(t, order, len(revs))
 		overtaken = overtaken || !slices.IsSorted(order)
 		slices.Sort(order)

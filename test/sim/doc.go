@@ -30,6 +30,7 @@
 //	faults.go    faults
 //	client.go    clients; question.go: their requests and the answers
 //	sizes.go     large values; slowreader.go: answers that are read late
+//	evicted.go   segments that are not in memory
 //	listener.go  watching clients; watchstream.go: their streams; watchcheck.go: the checks
 //	hub.go       when a member's hub does its work
 //	users.go     users and roles; watchauth.go: permissions of watches
