@@ -18,6 +18,8 @@ type noting struct {
 	fail uint64 // the entry that fails
 }
 
+func (*noting) Busy() bool { return true }
+
 func (n *noting) Apply(entries []*raftpb.Entry, _ func(uint64) bool, _ func(uint64, any, error)) ([]*raftpb.ConfChange, *raftpb.ConfState, error) {
 	var changes []*raftpb.ConfChange
 	for _, e := range entries {
