@@ -26,7 +26,7 @@ const (
 
 	tombstoneBit = 1 << 31
 
-	// blockBytes is the minimum distance in bytes between two indexed records. A read copies a whole block, and the index
+	// blockBytes is the minimum distance in bytes between two indexed records. A read may copy a whole block, and the index
 	// takes 12 bytes of memory for each. Readers accept blocks of any size.
 	blockBytes = 1 << 10
 

@@ -96,3 +96,17 @@ func TestReadAtOnce_SkipsALargeNeighbour(t *testing.T) {
 	require.False(t, ok, "a wrong size")
 	require.Zero(t, r.log.Waits())
 }
+
+// The larger blocks of earlier versions have the same effect as a size that is too small.
+func TestReadAtOnce_FallsBackToTheWholeBlock(t *testing.T) {
+	r, records, _ := newPartlyCached(t, 1, 20_000)
+	got, ok, _ := r.ReadAtOnce(Wanted{records[0].Revision, 1})
+	require.True(t, ok)
+	require.Equal(t, records[0], got)
+}
+
+func TestPrefetch_CoversTheLargestReadOfABlock(t *testing.T) {
+	r, records, f := newPartlyCached(t, 0, 800, 10, 1<<20)
+	r.Prefetch(Wanted{records[0].Revision, 800}, Wanted{records[1].Revision, 10})
+	require.EqualValues(t, blockBytes+recordBytes+800, f.requested)
+}

@@ -92,18 +92,19 @@ func (r *Reader) ReadAtOnce(w Wanted) (one Record, ok, onDisk bool) {
 	if attempts > mostAttempts {
 		return one, false, true
 	}
-	begin, enough, _ := p.extent(w)
-	if n := enough - begin; n > mostAhead || n == 0 {
-		return one, false, false
+	begin, enough, end := p.extent(w)
+	for to := enough; to > begin && to-begin <= mostAhead; to = end {
+		r.ahead, r.requested = 0, false
+		r.place(p, begin, to)
+		if ok, onDisk := readAtOnce(p.reads, r.buf, begin); !ok {
+			r.part = nil
+			return one, false, onDisk
+		}
+		if one, err := p.search(r.buf, w.Revision); err == nil || to == end {
+			return one, err == nil, false
+		}
 	}
-	r.ahead, r.requested = 0, false
-	r.place(p, begin, enough)
-	if ok, onDisk := readAtOnce(p.reads, r.buf, begin); !ok {
-		r.part = nil
-		return one, false, onDisk
-	}
-	one, err := p.search(r.buf, w.Revision)
-	return one, err == nil, false
+	return one, false, false
 }
 
 // mostPrefetched limits the bytes of one call of Prefetch.
