@@ -23,7 +23,7 @@ type Keyspace struct {
 	sweeping atomic.Int64
 	pins     pins
 	hashes   hashes
-	turns    chan struct{} // semaphore for lists that read the disk; see takeTurn
+	turns    chan struct{} // semaphore for lists that read the disk; see turnReader
 
 	shortcuts  shortcuts
 	pageCounts pageCounts

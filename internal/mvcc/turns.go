@@ -6,7 +6,7 @@ import "context"
 // do not delay all other reads.
 const fewTurns = 4
 
-// aheadRecords limits the records that a list requests ahead. The parts of fewTurns lists have about as many objects of 5 KB.
+// aheadRecords limits the records that a list requests ahead. With objects of 5 KB, one list then loads the disk like fewTurns lists.
 const aheadRecords = 48
 
 // turnReader reads the successive parts of a pinned listing, each in a turn of its own.
@@ -35,6 +35,10 @@ func (r *turnReader) read(part []found, cold []*found) error {
 		return context.Canceled
 	}
 	r.beginRead()
+	mayMiss := len(cold)
+	if beyond := r.passed - r.requested; beyond > 0 { // the last window may have covered the rest of the part
+		mayMiss = min(mayMiss, beyond)
+	}
 	// Several lists keep the disk busy anyway. If it limits its requests per second, more would only delay the syncs of the raft log.
 	if r.onDisk && r.passed > r.requested && len(k.turns) == 1 {
 		var w Window
@@ -42,6 +46,6 @@ func (r *turnReader) read(part []found, cold []*found) error {
 		w.request(k.store)
 	}
 	onDisk, err := k.readCold(cold)
-	r.onDisk = r.onDisk || 2*onDisk > len(cold)
+	r.onDisk = r.onDisk || 2*onDisk > mayMiss
 	return err
 }

@@ -12,8 +12,8 @@ import (
 	"etcd.alt/test/colddisk"
 )
 
-// A piece has 12 of the scattered objects.
-const scatteredObjects, scatteredBytes = 600, 5200
+// A piece has 10 of the scattered objects, so a window ends within a piece.
+const scatteredObjects, scatteredBytes = 600, 6400
 
 // scatteredView returns a view without a cache. The objects from the key "k" on share no page of the disk.
 func scatteredView(t *testing.T) (*View, *colddisk.FS) {
@@ -55,7 +55,7 @@ func writeListing(t *testing.T, v *View, r *pb.RangeRequest) (message collected)
 
 func TestListing_ReadsAheadOnlyIfItIsAlone(t *testing.T) {
 	view, fs := scatteredView(t)
-	const page, pieces = 480, 40
+	const page, pieces = 480, 48
 	for name, r := range map[string]*pb.RangeRequest{
 		"a limit":    {Key: []byte("k"), RangeEnd: []byte{0}, Limit: page},
 		"an end":     {Key: []byte("k050"), RangeEnd: []byte("k530")},
@@ -72,7 +72,7 @@ func TestListing_ReadsAheadOnlyIfItIsAlone(t *testing.T) {
 			fs.Evict()
 			require.Equal(t, want, writeListing(t, view, r))
 			alone := fs.Counts()
-			require.Equal(t, 1+pieces/5, alone.Waits, "the first piece, and then five at a time")
+			require.Equal(t, 11, alone.Waits, "the first piece, and then five at a time")
 			require.Equal(t, beside.Bytes, alone.Bytes, "no other record is read")
 			require.Equal(t, page, alone.Requests, "no record is requested twice")
 
@@ -85,8 +85,20 @@ func TestListing_ReadsAheadOnlyIfItIsAlone(t *testing.T) {
 func TestListing_StopsReadingAheadAtRecordsInMemory(t *testing.T) {
 	view, fs := scatteredView(t)
 	fs.Evict()
-	writeListing(t, view, &pb.RangeRequest{Key: []byte("k012"), RangeEnd: []byte("l")})
+	writeListing(t, view, &pb.RangeRequest{Key: []byte("k010"), RangeEnd: []byte("l")})
 	before := fs.Counts().Requests
 	writeListing(t, view, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
-	require.Equal(t, 12+aheadRecords, fs.Counts().Requests-before, "one piece and one window")
+	require.Equal(t, 10+aheadRecords, fs.Counts().Requests-before, "one piece and one window")
+}
+
+func TestListing_EachReadsAhead(t *testing.T) {
+	view, fs := scatteredView(t)
+	fs.Evict()
+	l, err := view.List(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, 1<<20)
+	require.NoError(t, err)
+	defer l.Close()
+	require.NoError(t, l.Pin(false))
+	require.NoError(t, l.Each(func([]byte) error { return nil }))
+	require.Less(t, fs.Counts().Waits, scatteredObjects*scatteredBytes/portionBytes, "fewer waits than portions")
+	require.Equal(t, scatteredObjects, fs.Counts().Requests)
 }

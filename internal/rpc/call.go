@@ -102,8 +102,8 @@ func (call *Call) KeepPayload() *Call {
 	return call.Keep()
 }
 
-// MarkDelayed makes a kept call count in Conn.Delayed until it ends. With that count, a handler can limit what the calls
-// of one connection wait for.
+// MarkDelayed makes a kept call count in Conn.Delayed until it ends. With that count, a handler can limit the slow work
+// that one connection starts.
 func (call *Call) MarkDelayed() {
 	call.conn.mu.Lock()
 	defer call.conn.mu.Unlock()

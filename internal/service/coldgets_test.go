@@ -285,7 +285,7 @@ func TestColdGets_KeepTheLimitOfTheOtherWorkers(t *testing.T) {
 	require.ErrorContains(t, err, errs.TooManyRequests.Error())
 }
 
-func TestColdGets_OfOneConnectionDoNotFillTheQueueOfTheDisk(t *testing.T) {
+func TestColdGets_LimitTheAttemptsOfAConnection(t *testing.T) {
 	const gets = 3 * maxConnectionReads
 	m := newColdMember(t)
 	w := &m.service.getters

@@ -410,7 +410,7 @@ func (r *reader) meta(name string, durable bool) *SpaceCursor {
 
 // ReadRecords reads the records of live versions with ascending revisions. It calls fn once for each, in any order,
 // with its index in list. The value is valid during the call. This costs less than separate reads, and the records that
-// are not in memory are requested from the disk all at once. onDisk is their number.
+// are not in memory are requested from the disk all at once. onDisk is their number; it may include their neighbours.
 func (r *reader) ReadRecords(list []Wanted, fn func(i int, value []byte)) (onDisk int, err error) {
 	if err := r.enter(); err != nil {
 		return 0, err
