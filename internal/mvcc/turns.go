@@ -11,7 +11,7 @@ const aheadRecords = 48
 
 // turnReader reads the successive parts of a pinned listing, each in a turn of its own.
 //
-// A part has few large records. So if most records of a part were only on the disk, the reader requests a Window of the
+// If its records are large, a part has only a few. So if most records of a part were only on the disk, the reader requests a Window of the
 // following ones. Unlike a ReadAhead, it ignores the waits of other calls: a request costs a system call for each record.
 type turnReader struct {
 	*Listing

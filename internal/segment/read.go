@@ -27,7 +27,7 @@ type Wanted struct {
 	Size int
 }
 
-// AnySize is the Size of a value whose size is not known.
+// AnySize stands for an unknown Size. A read then takes the whole block.
 const AnySize = maxValue
 
 // Reader reads the records that were in the log when it was made. It belongs to one goroutine. The files are kept until Close.
