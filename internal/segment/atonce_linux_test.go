@@ -17,17 +17,31 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A stack dump stops all goroutines, as a garbage collection does. It shows a system call only if it has not waited for that call.
-func TestReadAtOnce_DoesNotDelayAGarbageCollection(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
-	path, b := filepath.Join(t.TempDir(), "file"), make([]byte, 8<<20)
+// fileInMemory returns a file in the page cache, and a buffer of its size.
+func fileInMemory(t *testing.T, size int) (vfs.File, []byte) {
+	path, b := filepath.Join(t.TempDir(), "file"), make([]byte, size)
 	require.NoError(t, os.WriteFile(path, b, 0o600))
 	f, err := vfs.Default.Open(path)
 	require.NoError(t, err)
-	defer f.Close()
+	t.Cleanup(func() { require.NoError(t, f.Close()) })
 	if ok, _ := readAtOnce(f, b, 0); !ok {
 		t.Skip("the file system has no reads that do not wait")
 	}
+	return f, b
+}
+
+// The kernel ends a read at the first missing page, as it does at the end of the file.
+func TestReadAtOnce_RefusesAShortRead(t *testing.T) {
+	f, b := fileInMemory(t, 100)
+	ok, onDisk := readAtOnce(f, b, 1)
+	require.False(t, ok)
+	require.True(t, onDisk)
+}
+
+// A stack dump stops all goroutines, as a garbage collection does. It shows a system call only if it has not waited for that call.
+func TestReadAtOnce_DoesNotDelayAGarbageCollection(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	f, b := fileInMemory(t, 8<<20)
 	var reader sync.WaitGroup
 	defer reader.Wait()
 	ctx, cancel := context.WithCancel(t.Context())

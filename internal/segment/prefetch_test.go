@@ -2,6 +2,7 @@ package segment
 
 import (
 	"bytes"
+	"os"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -103,6 +104,23 @@ func TestReadAtOnce_FallsBackToTheWholeBlock(t *testing.T) {
 	got, ok, _ := r.ReadAtOnce(Wanted{records[0].Revision, 1})
 	require.True(t, ok)
 	require.Equal(t, records[0], got)
+}
+
+func TestReadAtOnce_RefusesADamagedRecord(t *testing.T) {
+	r, records, _ := newPartlyCached(t, 2, 100, 20_000)
+	p := &r.set.parts[0]
+	begin, _ := p.block(records[0].Revision)
+	b, err := os.ReadFile(p.path)
+	require.NoError(t, err)
+	b[begin+recordBytes+50]++
+	require.NoError(t, os.WriteFile(p.path, b, 0o600))
+
+	w := Wanted{records[0].Revision, 100}
+	_, ok, onDisk := r.ReadAtOnce(w)
+	require.False(t, ok)
+	require.False(t, onDisk)
+	_, err = r.ReadSized(w)
+	require.ErrorAs(t, err, new(*DamageError))
 }
 
 func TestPrefetch_CoversTheLargestReadOfABlock(t *testing.T) {
