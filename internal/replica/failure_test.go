@@ -25,16 +25,34 @@ func entryOf(term, index uint64, data []byte) *raftpb.Entry {
 // stage already. If they were applied, the state on disk would lack the entry for ever.
 func TestApplyStage_AppliesNothingAfterAFailure(t *testing.T) {
 	state := &noting{fail: 1}
+	applyTwoFailingTasks(t, state)
+	require.Empty(t, state.did)
+}
+
+// applyTwoFailingTasks passes two tasks to the apply stage, and checks that both report an error.
+func applyTwoFailingTasks(t *testing.T, state State) {
 	core := &Core{c: Config{State: state, OnAnswered: func() {}, Now: func() time.Duration { return 0 }}, inbox: newInbox(), calls: newCalls()}
 	for index := uint64(1); index <= 2; index++ {
 		core.ApplyEntries(&raft.Apply{Entries: []*raftpb.Entry{entryOf(1, index, nil)}})
 	}
-	require.Empty(t, state.did)
 	core.inbox.take(&core.in, false)
 	require.Len(t, core.in.applied, 2)
 	for _, f := range core.in.applied {
 		require.Error(t, f.outcome.err)
 	}
+}
+
+// failingSweep is an idle State that cannot sweep.
+type failingSweep struct{ noting }
+
+func (*failingSweep) Busy() bool { return false }
+
+func (*failingSweep) Sweep() (bool, error) { return false, syscall.EIO }
+
+func TestApplyStage_AppliesNothingAfterAFailedSweep(t *testing.T) {
+	state := &failingSweep{}
+	applyTwoFailingTasks(t, state)
+	require.Equal(t, []string{"1 of 1"}, state.did)
 }
 
 // A new leader replaces entry 2 by a large one, for which the disk has no room. The small entry 3
