@@ -98,6 +98,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		OnBecomeLeader: m.leases.OnBecomeLeader,
 		Retained:       m.retained,
 		StateBytes:     func() int64 { return m.state.View().Keys.InUse },
+		ShortOfMemory:  m.shortOfMemory,
 		Unbounded:      pbwire.TouchesMany,
 		Rest:           func(resume func()) { time.AfterFunc(restSpan, resume) },
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),

@@ -1,10 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"math"
 	"strings"
-
-	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 // AutomaticCache is the value of Config.CacheBytes that makes the cache scale with the size of the data, up to a
@@ -18,30 +17,12 @@ const (
 	assumedMemory = 1 << 30
 )
 
-// cacheLimit returns the largest size of the cache in bytes. memory returns the bytes that the process may use.
+// cacheLimit returns the largest size of the cache in bytes. memory returns the bytes that the process may use, or 0.
 func (c *Config) cacheLimit(memory func() int64) int64 {
 	if c.CacheBytes != AutomaticCache {
 		return c.CacheBytes
 	}
-	return memory() / memoryPerCached
-}
-
-// usableMemory returns the bytes that the process may use: the limit of its control group, or the memory of the
-// machine if that is less.
-func usableMemory() int64 { return leastMemory(memlimit.FromCgroup, memlimit.FromSystem) }
-
-// leastMemory returns the lowest limit of the sources that have one, or assumedMemory.
-func leastMemory(sources ...memlimit.Provider) int64 {
-	least := uint64(math.MaxInt64)
-	for _, source := range sources {
-		if limit, err := source(); err == nil {
-			least = min(least, limit)
-		}
-	}
-	if least == math.MaxInt64 {
-		return assumedMemory
-	}
-	return int64(least)
+	return cmp.Or(memory(), assumedMemory) / memoryPerCached
 }
 
 // cacheSize is the value of --cache-bytes: a size, or the word auto.

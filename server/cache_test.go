@@ -4,7 +4,6 @@ import (
 	"io"
 	"testing"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -28,10 +27,6 @@ func TestCacheBytes_FollowsTheMemoryUnlessItIsSet(t *testing.T) {
 	}
 }
 
-func TestMemory_TheLowestLimitCounts(t *testing.T) {
-	none := func() (uint64, error) { return 0, memlimit.ErrNoLimit }
-	require.EqualValues(t, 100, leastMemory(memlimit.Limit(100), memlimit.Limit(200)))
-	require.EqualValues(t, 200, leastMemory(memlimit.Limit(1<<63), memlimit.Limit(200)))
-	require.EqualValues(t, 200, leastMemory(none, memlimit.Limit(200)))
-	require.EqualValues(t, assumedMemory, leastMemory(none, none))
+func TestCacheBytes_AssumesAMemoryIfItIsUnknown(t *testing.T) {
+	require.EqualValues(t, 64<<20, Default().cacheLimit(func() int64 { return 0 }))
 }

@@ -22,6 +22,8 @@ type environment struct {
 	admitted func()
 	// sending, if set, wraps the function that sends messages to other members.
 	sending func(send func([]*raftpb.Message)) func([]*raftpb.Message)
+	// shortOfMemory is replica.Config.ShortOfMemory. It is nil for an embedded member.
+	shortOfMemory func() (usable int64, short bool)
 }
 
 // defaultEnvironment returns the file system and the resolver of the operating system, without hooks.

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"etcd.alt/api/version"
+	"etcd.alt/internal/memory"
 	"etcd.alt/internal/processors"
 	"etcd.alt/internal/signals"
 )
@@ -82,7 +83,11 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 		runtime.MemProfileRate = 0 // the samples cost a hundredth of the CPU time of writes
 	}
 	garbage := startCollector()
-	m, err := Start(ctx, c, logger)
+	limiter := memory.StartLimiter(logger)
+	defer limiter.Stop()
+	env := defaultEnvironment()
+	env.shortOfMemory = limiter.Short
+	m, err := startIn(ctx, env, c, logger)
 	if err != nil {
 		return startFailure(ctx, err, logger)
 	}

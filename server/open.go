@@ -18,6 +18,7 @@ import (
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/lessor"
 	"etcd.alt/internal/machine"
+	"etcd.alt/internal/memory"
 	"etcd.alt/internal/peerurl"
 	"etcd.alt/internal/replica"
 	"etcd.alt/internal/space"
@@ -82,9 +83,10 @@ func (m *Member) openState(ctx context.Context) error {
 			Pace:             pace,
 			AroundCheckpoint: m.counts.AroundCheckpoint,
 		},
-		Opened:     m.logTornTail,
-		CacheBytes: c.cacheLimit(usableMemory),
-		ScaleCache: c.CacheBytes == AutomaticCache,
+		Opened:      m.logTornTail,
+		CacheBytes:  c.cacheLimit(memory.Usable),
+		ScaleCache:  c.CacheBytes == AutomaticCache,
+		SpareMemory: memory.Spare,
 		Machine: machine.Options{
 			Quota: c.quota(), MaxLearners: int(c.MaxLearners), MinTTL: c.minTTL(),
 			OnAuthChange: m.users.OnAuthChange, Compaction: m.compactions(), Hash: m.hashes.put,
@@ -102,7 +104,7 @@ func (m *Member) openState(ctx context.Context) error {
 		Failed:    func(err error) { m.logger.Warn("failed to delete files of a snapshot", zap.Error(err)) },
 	}
 	if c.ArchiveDir == "" && !c.RepairCorruption { // both may need earlier entries
-		o.Data.KeptEntries = replica.KeptEntries
+		o.Data.KeptEntries, o.Data.KeptBytes = replica.KeptEntries, replica.KeptBytes
 	}
 	var err error
 	if m.state, err = state.OpenContext(ctx, o); err != nil {

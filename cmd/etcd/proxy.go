@@ -11,6 +11,7 @@ import (
 
 	"etcd.alt/internal/gateway"
 	"etcd.alt/internal/grpcproxy"
+	"etcd.alt/internal/memory"
 	"etcd.alt/internal/signals"
 	"etcd.alt/server"
 )
@@ -29,6 +30,7 @@ func proxy(args []string, stderr io.Writer) int {
 		return 1
 	}
 	defer logger.Sync()
+	defer memory.StartLimiter(logger).Stop()
 	ready := func(net.Addr) { server.NotifyReady(os.Environ(), logger) }
 	root.AddCommand(gateway.Command(logger, ready), grpcproxy.Command(proxyLogger, ready))
 	root.SetArgs(args)

@@ -4,9 +4,15 @@ package main
 import (
 	"os"
 
+	"go.uber.org/zap"
+
+	"etcd.alt/internal/memory"
 	"etcd.alt/internal/utl"
 )
 
 func main() {
-	os.Exit(utl.Main(os.Args[1:], os.Stdout, os.Stderr))
+	limiter := memory.StartLimiter(zap.NewNop())
+	status := utl.Main(os.Args[1:], os.Stdout, os.Stderr)
+	limiter.Stop()
+	os.Exit(status)
 }

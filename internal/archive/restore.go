@@ -13,6 +13,7 @@ import (
 
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/machine"
+	"etcd.alt/internal/memory"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/space/free"
 	"etcd.alt/internal/store"
@@ -262,7 +263,7 @@ func (p *replay) begin(settings Settings) error {
 
 // load creates the state machine on the store.
 func (p *replay) load(revision int64, settings Settings) error {
-	keys, err := mvcc.Load(p.store, revision, 1<<20)
+	keys, err := mvcc.LoadContext(context.Background(), p.store, revision, 1<<20, memory.Spare())
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -28,6 +29,8 @@ type Options struct {
 	// KeptEntries, unless 0, limits the applied log entries that Open reads into memory. Entries that
 	// are not applied yet are always read.
 	KeptEntries uint64
+	// KeptBytes, unless 0, limits the data of the applied entries that stay in memory after Open.
+	KeptBytes int
 	// Begin returns the start state of a member. It is called only if there is no data yet.
 	Begin func() (Beginning, error)
 	// Locked, if set, is called after the directory is locked and before any data in it is opened or created, so
@@ -213,7 +216,23 @@ func (d *Data) openLog(o *Options) error {
 	if err := d.raiseTerm(); err != nil {
 		return store.Join(err, d.Log.Close())
 	}
+	if o.KeptBytes > 0 {
+		d.dropApplied(o.KeptBytes)
+	}
 	return nil
+}
+
+// dropApplied drops the oldest recovered entries, until the applied ones have at most keptBytes of data. The last
+// applied entry with data always stays, because raft compares it with those of other members.
+func (d *Data) dropApplied(keptBytes int) {
+	r, kept := d.Recovered, 0
+	for i, e := range slices.Backward(r.Entries[:d.Applied.Index-r.Prev.Index]) {
+		if kept > 0 && kept+len(e.GetData()) > keptBytes {
+			r.Prev, r.Entries = wal.Position{Index: e.GetIndex(), Term: e.GetTerm()}, slices.Delete(r.Entries, 0, i+1)
+			return
+		}
+		kept += len(e.GetData())
+	}
 }
 
 // raiseTerm durably raises the term of the member to that of the entry before its log. The term is lower after Replace, or

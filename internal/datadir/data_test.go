@@ -132,3 +132,23 @@ func TestOpen_KeepsTheFilesWithoutAValidPointer(t *testing.T) {
 		require.Equal(t, before, fs.Used(), want)
 	}
 }
+
+func TestOpen_KeptBytesLimitOnlyAppliedEntries(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 2)
+	b := wal.Batch{HardState: &raftpb.HardState{Term: new(uint64(12)), Commit: new(uint64(9))}}
+	for index := d.Log.Last().Index + 1; index <= 12; index++ {
+		b.Entries = append(b.Entries, &raftpb.Entry{Index: new(index), Term: new(index), Data: make([]byte, 100)})
+	}
+	require.NoError(t, errors.Join(d.Log.Append(b), d.Log.Sync()))
+	setApplied(t, d, 9, 9)
+	fs = cutPower(t, d, fs)
+	for kept, prev := range map[int]uint64{0: 0, 99: 8, 200: 7, 350: 6, 1 << 20: 0} {
+		d, err := Open(Options{FS: fs, Path: "data", Log: "data/log", KeptBytes: kept})
+		require.NoError(t, err)
+		require.Equal(t, wal.Position{Index: prev, Term: prev}, d.Recovered.Prev, kept)
+		require.Len(t, d.Recovered.Entries, int(12-prev))
+		require.Equal(t, prev+1, d.Recovered.Entries[0].GetIndex())
+		require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"slices"
 	"sync"
@@ -39,11 +40,12 @@ const never = -1
 // Load reads the keyspace from the store. revision is that of the store's applied record, and
 // cacheBytes is the size of the cache. The returned Update is the only one of the keyspace.
 func Load(s *store.Store, revision, cacheBytes int64) (*Update, error) {
-	return LoadContext(context.Background(), s, revision, cacheBytes)
+	return LoadContext(context.Background(), s, revision, cacheBytes, math.MaxInt64)
 }
 
 // LoadContext is like Load. If ctx ends while the index is built, it stops and returns the error of ctx.
-func LoadContext(ctx context.Context, s *store.Store, revision, cacheBytes int64) (*Update, error) {
+// It takes up to about spareBytes of memory, or the size of the index if that is more. With fewer spareBytes it takes longer.
+func LoadContext(ctx context.Context, s *store.Store, revision, cacheBytes, spareBytes int64) (*Update, error) {
 	k := &Keyspace{store: s, cache: newCache(cacheBytes), writer: newWriter(), turns: make(chan struct{}, max(fewTurns, runtime.GOMAXPROCS(0)))}
 	u := &Update{keyspace: k, revision: max(revision, 1), compacted: never}
 	compacted, ok, err := Compacted(s)
@@ -57,7 +59,7 @@ func LoadContext(ctx context.Context, s *store.Store, revision, cacheBytes int64
 	}
 	u.saved = u.compacted
 	k.sweeping.Store(never)
-	if err := u.readIndex(ctx); err != nil {
+	if err := u.readIndex(ctx, spareBytes); err != nil {
 		return nil, err
 	}
 	u.epochs = epochs{floor: u.revision, kept: keptEpochs}

@@ -13,14 +13,24 @@ import (
 
 func compareRevisions(a, b *version) int { return a.revision().Compare(b.revision()) }
 
-// readIndex makes the index from the entries of the records. They are read in the order of their revisions, into pages that
-// are each sorted by key. Then one goroutine for each range of keys merges its share of all pages, chains the versions of a
-// key, and makes the leaves of the tree. Each step works on a few megabytes at a time, which fit the caches of a processor.
-func (u *Update) readIndex(ctx context.Context) error {
-	versions, readers, err := u.readVersions(ctx)
+// readIndex makes the index from the entries of the records. It loads as many of them in bulk as spareBytes allow, and
+// inserts the rest.
+func (u *Update) readIndex(ctx context.Context, spareBytes int64) error {
+	read, readers, err := u.readVersions(ctx, spareBytes)
 	if err != nil {
 		return err
 	}
+	rest := read.rest // read must not keep the pages in memory
+	if err := u.mergePages(ctx, read.pages, readers); err != nil || rest == nil {
+		return err
+	}
+	return u.insertRest(ctx, *rest)
+}
+
+// mergePages makes the index from pages, which are each sorted by key. One goroutine for each range of keys merges its share
+// of all pages, chains the versions of a key, and makes the leaves of the tree. Each step works on a few megabytes at a time,
+// which fit the caches of a processor.
+func (u *Update) mergePages(ctx context.Context, versions pages, readers int) error {
 	bounds := versions.bounds()
 	ranges, parts := make([]keyRange, readers), len(bounds)+1
 	beside(readers, func(i int) {
@@ -66,23 +76,43 @@ const (
 	mostPieces = 1 << 14
 )
 
+// bulk has the versions that were read into pages.
+type bulk struct {
+	pages pages
+	rest  *store.Revision // the first version that did not fit, or nil
+}
+
+// joinBulks joins the results of all readers. It drops the pages that lie behind the first missing version.
+func joinBulks(parts []bulk) (all bulk) {
+	for _, p := range parts {
+		all.pages = append(all.pages, p.pages...)
+		if p.rest != nil && (all.rest == nil || p.rest.Compare(*all.rest) < 0) {
+			all.rest = p.rest
+		}
+	}
+	all.pages = slices.DeleteFunc(all.pages, func(p page) bool { return all.rest != nil && p.revision.Compare(*all.rest) > 0 })
+	slices.SortFunc(all.pages, func(a, b page) int { return a.revision.Compare(b.revision) })
+	return all
+}
+
 // readVersions reads all entries. If there are many, it uses one goroutine for each processor. It also returns the
 // number of goroutines.
-func (u *Update) readVersions(ctx context.Context) (pages, int, error) {
+func (u *Update) readVersions(ctx context.Context, spareBytes int64) (bulk, int, error) {
 	first := u.keyspace.store.Entries(store.Revision{}, store.Revision{})
 	base, size := int64(0), max(loadPiece, u.revision/mostPieces)
 	if first.Next() {
 		base = first.Revision().Main / size
 	}
 	if err := first.Close(); err != nil {
-		return nil, 0, fmt.Errorf("mvcc: read the index: %w", err)
+		return bulk{}, 0, fmt.Errorf("mvcc: read the index: %w", err)
 	}
 	pieces := max(u.revision/size-base, 0) + 1
-	parts := make([]pages, min(int64(runtime.GOMAXPROCS(0)), pieces))
+	parts := make([]bulk, min(int64(runtime.GOMAXPROCS(0)), pieces))
 	errs := make([]error, len(parts))
-	var next atomic.Int64
+	var next, spare atomic.Int64
+	spare.Store(spareBytes)
 	beside(len(parts), func(i int) {
-		r := indexReader{store: u.keyspace.store, counter: u.keyspace.store.NewCounter()}
+		r := indexReader{counter: u.keyspace.store.NewCounter(), spare: allowance{pool: &spare}}
 		for errs[i] == nil {
 			piece := next.Add(1) - 1
 			if piece >= pieces {
@@ -92,32 +122,53 @@ func (u *Update) readVersions(ctx context.Context) (pages, int, error) {
 			if piece == pieces-1 {
 				to = store.Revision{} // the end
 			}
-			errs[i] = r.read(ctx, store.Revision{Main: (base + piece) * size}, to)
+			errs[i] = eachEntry(ctx, u.keyspace.store, store.Revision{Main: (base + piece) * size}, to, r.add)
+			r.pager.endPage() // another reader may have the next revisions
 		}
 		_ = r.counter.Close() // files that were only read
-		parts[i] = r.pager.pages
+		parts[i] = bulk{r.pager.pages, r.rest}
 	})
 	for _, err := range errs {
 		if err != nil {
-			return nil, 0, err
+			return bulk{}, 0, err
 		}
 	}
 	u.keyspace.store.Counted()
-	versions := slices.Concat(parts...)
-	slices.SortFunc(versions, func(a, b page) int { return a.revision.Compare(b.revision) })
-	return versions, len(parts), nil
+	return joinBulks(parts), len(parts), nil
 }
 
 // indexReader collects the versions from their entries.
 type indexReader struct {
-	store   *store.Store
 	counter *store.Counter
 	pager   pager
+	spare   allowance
+	rest    *store.Revision // see bulk
 }
 
-// read reads the entries with revisions in [from, to). Values are not touched.
-func (r *indexReader) read(ctx context.Context, from, to store.Revision) error {
-	entries := r.store.Entries(from, to)
+// add counts the record of an entry. If there is room, it also adds the version to the pages.
+func (r *indexReader) add(rev store.Revision, entry []byte, tombstone bool) (err error) {
+	key, size := entry, fieldSize(len(entry))
+	if !tombstone {
+		var fields stored
+		if fields, key, err = parseEntry(entry); err != nil {
+			return err
+		}
+		size = int(fields.size)
+	}
+	r.counter.Add(rev, size)
+	switch {
+	case r.rest != nil:
+	case r.spare.take(bulkBytes(key)):
+		r.pager.add(rev, entry[:len(entry)-len(key)], key)
+	default:
+		r.rest = new(rev)
+	}
+	return nil
+}
+
+// eachEntry calls fn for the entries with revisions in [from, to). An entry is valid during its call. Values are not touched.
+func eachEntry(ctx context.Context, s *store.Store, from, to store.Revision, fn func(rev store.Revision, entry []byte, tombstone bool) error) error {
+	entries := s.Entries(from, to)
 	defer entries.Close()
 	for entries.Next() {
 		if err := ctx.Err(); err != nil {
@@ -125,21 +176,13 @@ func (r *indexReader) read(ctx context.Context, from, to store.Revision) error {
 		}
 		rev := entries.Revision()
 		entry, err := entries.Value()
+		if err == nil {
+			err = fn(rev, entry, entries.Tombstone())
+		}
 		if err != nil {
 			return fmt.Errorf("mvcc: revision %d.%d: %w", rev.Main, rev.Sub, err)
 		}
-		key, size := entry, fieldSize(len(entry))
-		if !entries.Tombstone() {
-			var fields stored
-			if fields, key, err = parseEntry(entry); err != nil {
-				return fmt.Errorf("mvcc: revision %d.%d: %w", rev.Main, rev.Sub, err)
-			}
-			size = int(fields.size)
-		}
-		r.counter.Add(rev, size)
-		r.pager.add(rev, entry[:len(entry)-len(key)], key)
 	}
-	r.pager.endPage() // another reader may have the next revisions
 	if err := entries.Close(); err != nil {
 		return fmt.Errorf("mvcc: read the index: %w", err)
 	}

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -558,15 +559,17 @@ func TestLoadContext_NeverReturnsAPartOfTheIndex(t *testing.T) {
 		u.End()
 	}
 	revision := commit(t, s, u).Revision
-	for checks := int64(0); ; checks++ {
-		ctx := &countdown{Context: t.Context()}
-		ctx.left.Store(checks)
-		u, err := LoadContext(ctx, s, revision, 0)
-		if err == nil {
-			require.Equal(t, keys, u.Now().tree.len())
-			require.Greater(t, checks, int64(keys))
-			return
+	for _, spare := range []int64{math.MaxInt64, 1000} {
+		for checks := int64(0); ; checks++ {
+			ctx := &countdown{Context: t.Context()}
+			ctx.left.Store(checks)
+			u, err := LoadContext(ctx, s, revision, 0, spare)
+			if err == nil {
+				require.Equal(t, keys, u.Now().tree.len())
+				require.Greater(t, checks, int64(keys))
+				break
+			}
+			require.ErrorIs(t, err, context.Canceled)
 		}
-		require.ErrorIs(t, err, context.Canceled)
 	}
 }

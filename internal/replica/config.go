@@ -44,6 +44,9 @@ type Config struct {
 	// StateBytes, if set, returns about how large a snapshot would be. A leader with a larger state keeps more entries for
 	// a member that is away. StateBytes is called on the loop's goroutine and must not block.
 	StateBytes func() int64
+	// ShortOfMemory, if set, reports whether the process has little memory left, and how many bytes it may use in all. The member
+	// then keeps fewer entries for other members. ShortOfMemory is called on the loop's goroutine and must not block.
+	ShortOfMemory func() (usable int64, short bool)
 	// Unbounded, if set, reports whether the time to apply a request can grow with the size of the state. The apply
 	// stage applies such a request, and each large task, so that the loop keeps sending heartbeats.
 	Unbounded func(request []byte) bool

@@ -13,8 +13,8 @@ import (
 const (
 	// KeptEntries is how many of them each member keeps.
 	KeptEntries = 5000
-	// keptBytes limits their size.
-	keptBytes = 16 << 20
+	// KeptBytes limits their size.
+	KeptBytes = 16 << 20
 	// followerBytes limits the entries that each member keeps for a follower that lacks them.
 	followerBytes = 64 << 20
 	// absentShare limits the entries for a follower that does not answer to 1/absentShare of the state. Above that,
@@ -22,6 +22,8 @@ const (
 	absentShare = 4
 	// pinnedBytes limits the log while a snapshot is being sent, and while its receiver catches up.
 	pinnedBytes = 512 << 20
+	// scarceShare lowers followerBytes and pinnedBytes to 1/scarceShare of the usable memory, while little of it is left.
+	scarceShare = 16
 	// receiverTimeouts is for how many request timeouts the log is kept for a silent member that got a snapshot.
 	receiverTimeouts = 4
 	// trimSteps lets the entries for a follower exceed their limit, until 1/trimSteps of them can be dropped.
@@ -31,11 +33,11 @@ const (
 // trim drops applied entries from memory.
 func (r *Core) trim() {
 	node := r.c.Node
-	if node.Pinned() != 0 && node.Pinned() < node.Excess(pinnedBytes) {
+	if node.Pinned() != 0 && node.Pinned() < r.excess(pinnedBytes) {
 		r.c.Logger.Warn("giving up snapshot: retained raft log is too large", zap.Int64("bytes", node.LogBytes()))
 		node.LetGo()
 	}
-	old := max(max(node.Droppable(), KeptEntries)-KeptEntries, node.Excess(keptBytes))
+	old := max(max(node.Droppable(), KeptEntries)-KeptEntries, node.Excess(KeptBytes))
 	upTo := old
 	if node.Status().IsLeader {
 		r.firstNeeded = min(r.droppableForAll(old), r.droppableForReceivers(old)) + 1
@@ -43,13 +45,24 @@ func (r *Core) trim() {
 	} else {
 		r.copy.catchingUp = nil
 		if r.firstNeeded != 0 {
-			upTo = min(old, max(r.firstNeeded-1, node.Excess(followerBytes)))
+			upTo = min(old, max(r.firstNeeded-1, r.excess(followerBytes)))
 		}
 	}
 	// Compact copies the list of the remaining entries. While a follower makes that list long, it is cut in large steps.
 	if applied := node.LogBytes() - node.UnappliedBytes(); upTo == old || upTo >= node.Excess(applied-applied/trimSteps) {
 		node.Compact(upTo)
 	}
+}
+
+// excess returns the last entry that must be dropped, so that the entries for other members fit a limit in bytes. A shortage
+// of memory lowers that limit: if the leader were killed while a member lags, the cluster could lose its majority.
+func (r *Core) excess(limit int64) uint64 {
+	if r.c.ShortOfMemory != nil {
+		if usable, short := r.c.ShortOfMemory(); short {
+			limit = min(limit, max(usable/scarceShare, KeptBytes))
+		}
+	}
+	return r.c.Node.Excess(limit)
 }
 
 // droppableForAll returns the last entry that a leader need not keep for any member. The entries after old are
@@ -64,7 +77,7 @@ func (r *Core) droppableForAll(old uint64) uint64 {
 		case !p.Active:
 			upTo = min(upTo, r.droppableWithout(p))
 		default:
-			upTo = min(upTo, max(p.Match, node.Excess(followerBytes)))
+			upTo = min(upTo, max(p.Match, r.excess(followerBytes)))
 		}
 	}
 	return upTo
@@ -87,7 +100,7 @@ func (r *Core) droppableForReceivers(old uint64) uint64 {
 			c.active = r.now
 		}
 		caughtUp := p.Match >= old && node.Pinned() == 0
-		if !caughtUp && c.index >= node.Excess(pinnedBytes) && r.now <= c.active+receiverTimeouts*r.c.RequestTicks {
+		if !caughtUp && c.index >= r.excess(pinnedBytes) && r.now <= c.active+receiverTimeouts*r.c.RequestTicks {
 			upTo, remaining = min(upTo, c.index), append(remaining, c)
 		}
 	}
@@ -99,7 +112,7 @@ func (r *Core) droppableForReceivers(old uint64) uint64 {
 // under load does not cost a snapshot of a large state. If the member has missed too much, nothing is kept for it.
 func (r *Core) droppableWithout(p raft.Progress) uint64 {
 	if r.c.StateBytes != nil {
-		if excess := r.c.Node.Excess(min(followerBytes, r.c.StateBytes()/absentShare)); p.Presumed() >= excess {
+		if excess := r.excess(min(followerBytes, r.c.StateBytes()/absentShare)); p.Presumed() >= excess {
 			return max(p.Match, excess)
 		}
 	}

@@ -80,3 +80,34 @@ func TestTrim_TracksEachReceiver(t *testing.T) {
 		})
 	}
 }
+
+func TestTrim_KeepsLessWhileMemoryIsShort(t *testing.T) {
+	const index, old = 550, 590
+	for name, c := range map[string]struct {
+		usable int64
+		short  bool
+		upTo   uint64
+	}{
+		"enough memory":       {usable: 512 << 20, upTo: index},
+		"short of 512 MiB":    {usable: 512 << 20, short: true, upTo: 569},
+		"short of 64 MiB":     {usable: 64 << 20, short: true, upTo: 585},
+		"short of a lot more": {usable: 8 << 30, short: true, upTo: index},
+	} {
+		t.Run(name, func(t *testing.T) {
+			core, kept := longLog(t), c.upTo == index
+			core.c.ShortOfMemory = func() (int64, bool) { return c.usable, c.short }
+			core.c.StateBytes = func() int64 { return 1 << 30 }
+			core.progress = []raft.Progress{{ID: 2, Match: index, Active: true}}
+			core.snapshotSent(snapshotSent{2, true})
+			require.Equal(t, c.upTo, core.droppableForAll(old), "for a member that lags")
+			require.Equal(t, kept, core.droppableWithout(core.progress[0]) == index, "for an absent member")
+			require.Equal(t, kept, core.droppableForReceivers(old) == index, "after a snapshot")
+
+			core.c.Node.Offer(&raftpb.SnapshotMetadata{Index: new(uint64(index))})
+			core.firstNeeded = index + 1
+			core.trim()
+			require.Equal(t, kept, core.c.Node.Pinned() == index, "during a snapshot")
+			require.Equal(t, c.upTo+1, core.c.Node.First(), "at a follower")
+		})
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -27,6 +28,8 @@ type Options struct {
 	CacheBytes int64
 	// ScaleCache makes the cache follow the size of the data, up to CacheBytes.
 	ScaleCache bool
+	// SpareMemory, if set, returns the bytes that the process may take in addition. It is called before each load of an index.
+	SpareMemory func() int64
 	// Machine has the settings of the machine.
 	Machine machine.Options
 	// OnLeaseChanges, if set, is called with changes of leases, after their publication and before any
@@ -252,7 +255,11 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 
 // loadKeys reads the keyspace of a store. revision is that of the store's applied record.
 func (s *State) loadKeys(ctx context.Context, from *store.Store, revision int64) (*mvcc.Update, error) {
-	keys, err := mvcc.LoadContext(ctx, from, revision, s.options.CacheBytes)
+	spare := int64(math.MaxInt64)
+	if s.options.SpareMemory != nil {
+		spare = s.options.SpareMemory()
+	}
+	keys, err := mvcc.LoadContext(ctx, from, revision, s.options.CacheBytes, spare)
 	if err == nil && s.options.ScaleCache {
 		keys.ScaleCache()
 	}

@@ -15,6 +15,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/datadir"
+	"etcd.alt/internal/memory"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/space"
 	"etcd.alt/internal/store"
@@ -78,7 +79,7 @@ const sweepVersions = 10_000
 
 // countAndSweep loads the keyspace, which tells the store the needed records. It then finishes an interrupted compaction.
 func countAndSweep(d *datadir.Data) error {
-	keys, err := mvcc.Load(d.Store(), d.Applied.Revision, 0)
+	keys, err := mvcc.LoadContext(context.Background(), d.Store(), d.Applied.Revision, 0, memory.Spare())
 	if err != nil {
 		return err
 	}

@@ -118,6 +118,7 @@ func (h *host) start() {
 		sync:    h.sync,
 		hash:    h.hash,
 		inbox:   h.c.drawInbox(),
+		spare:   int64(h.life%3) << 12, // two starts of three insert most versions one at a time
 		users:   h.announce,
 		applied: h.takeApplied, installed: h.archiveInstalled,
 		leased: func(changes []lease.Change) { h.keeper.Apply(changes, h.c.clock.now) },

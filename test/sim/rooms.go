@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -65,7 +67,12 @@ type opening struct {
 	hash func(step func() (more bool))
 	// inbox is the limit of the hub's inbox in bytes; 0 for the default.
 	inbox int
+	// spare is the memory for the load of an index in bytes; 0 for no limit.
+	spare int64
 }
+
+// keptEntryBytes is the data for each of the kept entries. With large values, a start keeps fewer entries.
+const keptEntryBytes = 1 << 10
 
 // open opens the rooms. After an error nothing remains open.
 func (o opening) open() (*rooms, error) {
@@ -74,10 +81,11 @@ func (o opening) open() (*rooms, error) {
 			FS: halfEvicted{o.fs}, Path: dataDir, Log: logDir,
 			Store: store.Options{DisableAutomaticCompactions: true, SegmentBytes: o.sizes.valueSegment, OnFatal: o.fatal},
 			WAL:   wal.Options{SegmentBytes: o.sizes.logSegment, Salt: 1, AroundSync: o.sync},
-			Begin: o.begin, KeptEntries: o.kept,
+			Begin: o.begin, KeptEntries: o.kept, KeptBytes: int(o.kept) * keptEntryBytes,
 			Background: func(do func()) { do() },
 		},
 		CacheBytes: o.sizes.cache, Machine: machine.Options{MaxLearners: maxLearners, MinTTL: minTTL, OnAuthChange: o.users, Hash: o.hash},
+		SpareMemory:    func() int64 { return cmp.Or(o.spare, math.MaxInt64) },
 		Applied:        o.applied,
 		Installed:      o.installed,
 		OnLeaseChanges: o.leased, Watch: watch.Options{InboxBytes: o.inbox},
