@@ -98,7 +98,7 @@ func TestInstall_FailsAnywhere(t *testing.T) {
 		if err := errors.Join(d.Log.Append(wal.Batch{Installing: &wal.Installing{Position: at}}), d.Log.Sync()); err != nil {
 			return err
 		}
-		old, err := d.Switch(in)
+		old, err := d.Switch(in, nil)
 		if err != nil {
 			return err
 		}

@@ -70,7 +70,7 @@ func (d *Data) Replace(index, term uint64) error {
 			return errors.Join(err, d.drop(in.in))
 		}
 	}
-	old, err := d.Switch(in)
+	old, err := d.Switch(in, nil)
 	if err != nil {
 		return store.Join(err, in.Store.Close())
 	}

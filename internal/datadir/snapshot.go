@@ -405,9 +405,17 @@ func (d *Data) Take(index, term uint64) (*Received, error) {
 
 // Switch puts a received store in force, durably. It returns the old store, which is still open. Pass that to
 // Retire once new readers get the new store.
-func (d *Data) Switch(to *Received) (old *store.Store, err error) {
+//
+// load, if set, is called when a restart would use the new store, while Store still returns the old one. If load fails,
+// Switch puts the old store in force again.
+func (d *Data) Switch(to *Received, load func() error) (old *store.Store, err error) {
 	if err := d.directory.point(to.in.name); err != nil {
 		return nil, err
+	}
+	if load != nil {
+		if err := load(); err != nil {
+			return nil, store.Join(err, d.directory.point(d.directory.fs.PathBase(d.Store().Dir())))
+		}
 	}
 	return d.store.Swap(to.Store), nil
 }

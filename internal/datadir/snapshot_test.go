@@ -61,7 +61,7 @@ func TestReceive_KeepsASnapshotThatIsInForce(t *testing.T) {
 	require.NoError(t, to.Receive(9, 3, bytes.NewReader(archive)))
 	in, err := to.Take(9, 3)
 	require.NoError(t, err)
-	old, err := to.Switch(in)
+	old, err := to.Switch(in, nil)
 	require.NoError(t, err)
 	to.Retire(old, func(err error) { require.NoError(t, err) })
 	again := bytes.NewReader(archive)

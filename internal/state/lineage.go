@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/store"
@@ -21,25 +20,38 @@ const comparedRecords = 16
 
 // past is the history of a state.
 type past struct {
-	store *store.Store
-	keys  *mvcc.View
-	read  int // the number of records read so far
+	store               *store.Store
+	revision, compacted int64
+	read                int // the number of records read so far
+}
+
+// checkLineage calls descends for a received store at a revision, and the present state. It needs no index of that store.
+func (s *State) checkLineage(next *store.Store, revision int64) error {
+	compacted, _, err := mvcc.Compacted(next)
+	if err != nil {
+		return err
+	}
+	own := s.View().Keys
+	return descends(
+		&past{store: next, revision: max(revision, 1), compacted: compacted},
+		&past{store: s.Data.Store(), revision: own.Revision, compacted: own.Compacted},
+	)
 }
 
 // descends returns ErrForked if it finds that the history of the state next does not continue that
-// of the state old. It checks at most comparedRecords records of each state, so its cost does not
-// depend on the number of keys, and it can miss a difference in other records.
+// of the state old. It checks at most comparedRecords records of each state, so it can miss a
+// difference in other records.
 //
 // A revision always has the same content, so a record that both states have must be equal. A
 // record may be missing in a state only if a compaction has deleted it.
 func descends(next, old *past) error {
-	end := old.keys.Revision
-	if next.keys.Revision < end {
-		return fmt.Errorf("%w (it ends at revision %d, and this member is at %d)", ErrForked, next.keys.Revision, end)
+	end := old.revision
+	if next.revision < end {
+		return fmt.Errorf("%w (it ends at revision %d, and this member is at %d)", ErrForked, next.revision, end)
 	}
 	err := next.newest(end, func(r *store.Records, record []byte) (bool, error) {
 		same, found, err := old.has(r, record)
-		if err != nil || found || r.Revision().Main > old.keys.Compacted {
+		if err != nil || found || r.Revision().Main > old.compacted {
 			return same, err
 		}
 		// old may lack the record because of a compaction, but not if it is still the newest version
@@ -52,7 +64,7 @@ func descends(next, old *past) error {
 	}
 	return old.newest(end, func(r *store.Records, record []byte) (bool, error) {
 		same, found, err := next.has(r, record)
-		return same || !found && r.Revision().Main <= next.keys.Compacted, err
+		return same || !found && r.Revision().Main <= next.compacted, err
 	})
 }
 
@@ -106,6 +118,5 @@ func (p *past) needs(r *store.Records, record []byte) (bool, error) {
 	if err := kv.UnmarshalVT(record); err != nil {
 		return false, err
 	}
-	now, err := p.keys.Range(&etcdserverpb.RangeRequest{Key: kv.Key, MinModRevision: kv.ModRevision, MaxModRevision: kv.ModRevision, KeysOnly: true})
-	return len(now.KVs) > 0, err
+	return mvcc.IsNewest(p.store, kv.Key, r.Revision())
 }

@@ -67,7 +67,9 @@ func (h *history) compact(revision int64, steps int) *history {
 	return h
 }
 
-func (h *history) past() *past { return &past{store: h.store, keys: h.view} }
+func (h *history) past() *past {
+	return &past{store: h.store, revision: h.view.Revision, compacted: h.view.Compacted}
+}
 
 // puts are changes of one key each.
 func puts(pairs ...string) (all []change) {

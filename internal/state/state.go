@@ -228,18 +228,20 @@ func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
 	if err != nil {
 		return err
 	}
-	keys, err := s.loadKeys(context.Background(), next.Store, a.Revision)
-	if err != nil {
-		return fmt.Errorf("the keys of the snapshot at entry %d: %w", a.Index, err)
-	}
-	if err := descends(&past{store: next.Store, keys: keys.Now()}, &past{store: s.Data.Store(), keys: s.View().Keys}); err != nil {
+	if err := s.checkLineage(next.Store, a.Revision); err != nil {
 		return err
 	}
-	loaded, err := machine.Load(next.Store, keys)
-	if err != nil {
+	// The old index and the new one may not fit into the memory together. If the kernel kills the member, its next start must
+	// load only the new one. Otherwise it would be killed again by each snapshot.
+	var loaded *machine.Loaded
+	old, err := s.Data.Switch(next, func() error {
+		keys, err := s.loadKeys(context.Background(), next.Store, a.Revision)
+		if err != nil {
+			return fmt.Errorf("the keys of the snapshot at entry %d: %w", a.Index, err)
+		}
+		loaded, err = machine.Load(next.Store, keys)
 		return err
-	}
-	old, err := s.Data.Switch(next)
+	})
 	if err != nil {
 		return err
 	}

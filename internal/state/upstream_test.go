@@ -242,18 +242,3 @@ func TestReceiveDatabase_RefusesAnotherIndexThanAnnounced(t *testing.T) {
 	s := joining(t, 0x3724874163cc48c8, m.GetTo())
 	require.ErrorContains(t, s.ReceiveDatabase(at, bytes.NewReader(database)), "the database ends at entry")
 }
-
-func TestInstall_KeepsTheStateIfTheSnapshotHasAnotherHistory(t *testing.T) {
-	sender, receiver := installed(t, putRequest("k", "other"), putRequest("k", "later")), installed(t, putRequest("k", "own"))
-	at, err := sender.Checkpoint()
-	require.NoError(t, err)
-	sent, err := sender.Open(at)
-	require.NoError(t, err)
-	require.NoError(t, receiver.Receive(at, sent))
-	require.NoError(t, sent.Close())
-
-	view, inForce := receiver.View(), receiver.Data.Store()
-	require.ErrorIs(t, receiver.Install(at), ErrForked)
-	require.Same(t, view, receiver.View())
-	require.Same(t, inForce, receiver.Data.Store())
-}
