@@ -134,6 +134,7 @@ func (m *Member) newService(answers *service.Answers) *service.Service {
 		MemberID:        d.Identity.MemberID,
 		FirstID:         proposer.FirstRequestID(d.Identity.MemberID),
 		MaxRequestBytes: int(c.MaxRequestBytes),
+		FreeMemory:      m.freeMemory,
 		MaxTxnOps:       int(c.MaxTxnOps),
 		Quota:           c.quota(),
 		Space:           m.space,

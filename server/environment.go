@@ -24,6 +24,8 @@ type environment struct {
 	sending func(send func([]*raftpb.Message)) func([]*raftpb.Message)
 	// shortOfMemory is replica.Config.ShortOfMemory. It is nil for an embedded member.
 	shortOfMemory func() (usable int64, short bool)
+	// freeMemory is service.Config.FreeMemory. It is nil for an embedded member.
+	freeMemory func() int64
 }
 
 // defaultEnvironment returns the file system and the resolver of the operating system, without hooks.

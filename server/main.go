@@ -86,7 +86,7 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	limiter := memory.StartLimiter(logger)
 	defer limiter.Stop()
 	env := defaultEnvironment()
-	env.shortOfMemory = limiter.Short
+	env.shortOfMemory, env.freeMemory = limiter.Short, limiter.Free
 	m, err := startIn(ctx, env, c, logger)
 	if err != nil {
 		return startFailure(ctx, err, logger)

@@ -3,6 +3,7 @@ package memory
 import (
 	"cmp"
 	"context"
+	"math"
 	"os"
 	"runtime/debug"
 	"sync"
@@ -29,6 +30,7 @@ type Limiter struct {
 	logger *zap.Logger
 	stop   func()
 	short  atomic.Int64 // the usable bytes while they are scarce, or 0
+	free   atomic.Int64
 
 	usable       int64
 	read, warned time.Time
@@ -63,6 +65,7 @@ func startLimiter(s system, logger *zap.Logger) *Limiter {
 		running.Wait()
 		s.setLimit(original)
 	}}
+	l.free.Store(math.MaxInt64)
 	timer := time.NewTimer(l.adjust())
 	running.Go(func() {
 		for {
@@ -87,6 +90,10 @@ func (l *Limiter) Short() (usable int64, short bool) {
 	return usable, usable > 0
 }
 
+// Free returns the bytes by which the live heap can grow at most; they may be negative. If the usable memory is unknown, it
+// returns math.MaxInt64. It may be called from any goroutine, and does not block.
+func (l *Limiter) Free() int64 { return l.free.Load() }
+
 // adjust sets the limit, and returns the time until its next call.
 func (l *Limiter) adjust() time.Duration {
 	if time.Since(l.read) >= usableInterval {
@@ -97,6 +104,7 @@ func (l *Limiter) adjust() time.Duration {
 	}
 	u := l.system.usage()
 	l.system.setLimit(u.limit(l.usable))
+	l.free.Store(u.ceiling(l.usable) - u.overhead - u.live)
 	if u.needed() > u.ceiling(l.usable) {
 		l.short.Store(l.usable)
 	} else {

@@ -56,6 +56,7 @@ func TestLimiter_FollowsTheHeapAndTheContainer(t *testing.T) {
 			require.Equal(t, step.short, short, step.name)
 			require.Equal(t, step.short, bytes > 0 && bytes == step.usable<<20, step.name)
 		}
+		require.EqualValues(t, -32.5*(1<<20), l.Free())
 		require.Equal(t, 1, logs.Len())
 		time.Sleep(warnInterval)
 		require.Equal(t, 2, logs.Len())
@@ -71,7 +72,7 @@ func TestStartLimiter_SetsALimitUnlessGOMEMLIMITIsSet(t *testing.T) {
 		meanwhile := limited()
 		l.Stop()
 		require.Equal(t, variable == "", meanwhile)
-		require.Equal(t, variable == "off", l.usable == 0)
+		require.Equal(t, variable == "off", l.Free() == math.MaxInt64)
 		require.False(t, limited())
 	}
 }

@@ -74,7 +74,7 @@ func (s *Service) admitLater(c *rpc.Call, e replyEstimate, check func() error, a
 }
 
 // checkAnswer refuses a transaction if its answer would be too large to be sent, or to be
-// sorted in memory, or if its revision would be too large for the store.
+// sorted in memory, or if its revision would be too large for the store or the memory.
 // It walks the index, and may read the disk for comparisons. Its result depends on
 // the data, so it first checks the permissions in the same view.
 func (s *Service) checkAnswer(c *rpc.Call, r *etcdserverpb.TxnRequest) error {

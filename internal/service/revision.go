@@ -1,6 +1,8 @@
 package service
 
 import (
+	"math"
+
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/mvcc"
@@ -11,10 +13,28 @@ import (
 // of the request itself, and for writes between the check and the request's entry.
 const maxRevisionBytes = 2560 << 20
 
-// mayOverflow reports whether a write may exceed MaxRevisionBytes, so that a worker must measure it. copied is the size
+// leastFreeMemory is the memory that deletes may always take. A member that is short of memory needs them.
+const leastFreeMemory = 16 << 20
+
+// smallDelete is a size of deleted names that always fits leastFreeMemory.
+const smallDelete = 256 << 10
+
+// freeMemory returns the memory that the deletes of one request may take. If they took more, the kernel would kill all
+// members with the same limit, and again at each replay of the log.
+func (s *Service) freeMemory() int64 {
+	if s.c.FreeMemory == nil {
+		return math.MaxInt64
+	}
+	return max(s.c.FreeMemory(), leastFreeMemory)
+}
+
+// mayOverflow reports whether a write may exceed MaxRevisionBytes or the free memory, so that a worker must measure it. copied is the size
 // of the values that it copies. If the store is large enough for an overflow, fits estimates the deleted names.
 func (s *Service) mayOverflow(copied int64, fits func(*mvcc.View, *mvcc.Room) bool) bool {
 	v, left := s.c.Machine.View().Keys, s.c.MaxRevisionBytes-copied
+	if v.MostDeleteMemory() > s.freeMemory() {
+		left = min(left, smallDelete)
+	}
 	return left < 0 || v.InUse > left && !fits(v, &mvcc.Room{Bytes: left, Visits: wholeVisits})
 }
 
@@ -35,23 +55,39 @@ func namesOfTxnFit(v *mvcc.View, r *etcdserverpb.TxnRequest, room *mvcc.Room) bo
 	return true
 }
 
-// overflows reports whether a transaction exceeds MaxRevisionBytes in a view. It may walk the index.
+// overflows reports whether a transaction exceeds MaxRevisionBytes or the free memory in a view. It may walk the index.
 func (s *Service) overflows(v *mvcc.View, r *etcdserverpb.TxnRequest) bool {
-	most := s.c.MaxRevisionBytes
-	return v.InUse+machine.CopiedByTxn(v, r) > most && revisionBytes(v, r, most) > most
+	most, free := s.c.MaxRevisionBytes, s.freeMemory()
+	return v.InUse+machine.CopiedByTxn(v, r) > most && largerBranch(v, r, most, writtenBytes) > most ||
+		v.MostDeleteMemory() > free && largerBranch(v, r, free, deleteMemory) > free
 }
 
-// revisionBytes returns the size of the tombstones and the copied values in the larger branch of a transaction.
+// measure returns a size of one operation in bytes. It may stop counting when the size exceeds most.
+type measure func(v *mvcc.View, op *etcdserverpb.RequestOp, most int64) int64
+
+// writtenBytes measures tombstones and copied values.
+func writtenBytes(v *mvcc.View, op *etcdserverpb.RequestOp, most int64) int64 {
+	if d := op.GetRequestDeleteRange(); d != nil {
+		return v.TombstoneBytes(d.Key, d.RangeEnd, most)
+	}
+	return machine.CopiedByPut(v, op.GetRequestPut())
+}
+
+// deleteMemory measures the memory that a delete takes while it is applied.
+func deleteMemory(v *mvcc.View, op *etcdserverpb.RequestOp, most int64) int64 {
+	if d := op.GetRequestDeleteRange(); d != nil {
+		return v.DeleteMemory(d.Key, d.RangeEnd, most)
+	}
+	return 0
+}
+
+// largerBranch returns the size of the larger branch of a transaction.
 // The comparisons are ignored, because their results may change. It stops counting when the size exceeds most.
-func revisionBytes(v *mvcc.View, r *etcdserverpb.TxnRequest, most int64) (larger int64) {
+func largerBranch(v *mvcc.View, r *etcdserverpb.TxnRequest, most int64, size measure) (larger int64) {
 	for _, branch := range [][]*etcdserverpb.RequestOp{r.GetSuccess(), r.GetFailure()} {
 		var n int64
 		for _, op := range branch {
-			n += machine.CopiedByPut(v, op.GetRequestPut()) + revisionBytes(v, op.GetRequestTxn(), most-n)
-			if d := op.GetRequestDeleteRange(); d != nil {
-				n += v.TombstoneBytes(d.Key, d.RangeEnd, most-n)
-			}
-			if n > most {
+			if n += size(v, op, most-n) + largerBranch(v, op.GetRequestTxn(), most-n, size); n > most {
 				return n
 			}
 		}

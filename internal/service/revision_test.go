@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -53,4 +54,29 @@ func TestRevision_TooLargeIsRefused(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The delete of each key takes 3 MB.
+func TestDelete_IsRefusedAboveTheFreeMemory(t *testing.T) {
+	var free atomic.Int64
+	f := newForgetfulWith(t, func(c *Config) { c.FreeMemory = free.Load })
+	for i := range byte(12) {
+		put := &pb.PutRequest{Key: bytes.Repeat([]byte{'a' + i}, 600_000)}
+		require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", put, &pb.PutResponse{}))
+	}
+	below := func(end string) *pb.DeleteRangeRequest {
+		return &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte(end)}
+	}
+	remove := func(end string) error {
+		return f.conn.Invoke(t.Context(), "/etcdserverpb.KV/DeleteRange", below(end), &pb.DeleteRangeResponse{})
+	}
+	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: below("g")}}}}
+	require.ErrorContains(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Txn", txn, &pb.TxnResponse{}), "request is too large")
+	require.ErrorContains(t, remove("g"), "request is too large")
+	require.NoError(t, remove("f"), "five keys need no free memory")
+	free.Store(21e6)
+	require.ErrorContains(t, remove("z"), "request is too large")
+	free.Store(22e6)
+	require.NoError(t, remove("z"))
+	require.Zero(t, f.service.c.Machine.View().Keys.Keys())
 }

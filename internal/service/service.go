@@ -49,6 +49,8 @@ type Config struct {
 	// MaxRevisionBytes limits the names that a request deletes by ranges, plus the values that it copies.
 	// 0 means maxRevisionBytes.
 	MaxRevisionBytes int64
+	// FreeMemory, if set, returns the bytes that the process can still take. Deletes that need more are refused. It must not block.
+	FreeMemory func() int64
 	// Version is the version of the server, StorageVersion that of its data.
 	Version, StorageVersion string
 	// Quota limits the size of the records that are not compacted.

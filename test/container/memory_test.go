@@ -36,7 +36,8 @@ func limitedProgram(t *testing.T, limit string) string {
 	return script
 }
 
-// The keys take 130 MB, so the heap cannot double. A copy of the key for each version does not fit either.
+// The keys take 130 MB, so the heap cannot double. A copy of the key for each version does not fit either, and
+// neither does a delete of all keys.
 func TestMember_RunsAndRestartsWithinItsLimit(t *testing.T) {
 	const keys, keyBytes, versions, perTxn = 65_000, 2000, 2, 100
 	m := member.Of(t, limitedProgram(t, "352M"))
@@ -54,6 +55,8 @@ func TestMember_RunsAndRestartsWithinItsLimit(t *testing.T) {
 		_, err := c.Txn().Then(puts...).Commit(ctx)
 		require.NoError(t, err, "after %d puts", first)
 	}
+	_, err = c.Delete(ctx, "0", client.WithPrefix())
+	require.ErrorContains(t, err, "request is too large")
 	m.Kill()
 	m.Start()
 	got, err := c.Get(ctx, "0", client.WithPrefix(), client.WithCountOnly())
