@@ -3,8 +3,9 @@ package mvcc
 // Until its revision is in the store, each deleted key has a version, a Change, places in the queues of the garbage, a
 // record and an entry. The sizes include the garbage of lists that grow.
 const (
-	deletedKeyBytes  = 450
-	deletedKeyCopies = 5
+	deletedKeyBytes   = 450
+	deletedKeyCopies  = 5
+	deletedLeaseBytes = 250 // in addition, for a key with a lease
 )
 
 // DeleteMemory returns about the memory in bytes that the delete of a range takes while it is applied. It walks
@@ -12,6 +13,9 @@ const (
 func (v *View) DeleteMemory(key, end []byte, most int64) (n int64) {
 	v.eachLive(newSpan(key, end), v.Revision, func(f found) bool {
 		n += deletedKeyBytes + deletedKeyCopies*int64(len(f.key))
+		if f.version.lease() != 0 {
+			n += deletedLeaseBytes
+		}
 		return n <= most
 	})
 	return n
@@ -19,5 +23,5 @@ func (v *View) DeleteMemory(key, end []byte, most int64) (n int64) {
 
 // MostDeleteMemory returns an upper bound of DeleteMemory for any range, without a walk.
 func (v *View) MostDeleteMemory() int64 {
-	return deletedKeyBytes*int64(v.Keys()) + deletedKeyCopies*v.InUse
+	return (deletedKeyBytes+deletedLeaseBytes)*int64(v.Keys()) + deletedKeyCopies*v.InUse
 }

@@ -3,6 +3,8 @@ package service
 import (
 	"math"
 
+	"go.uber.org/zap"
+
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/mvcc"
@@ -58,8 +60,11 @@ func namesOfTxnFit(v *mvcc.View, r *etcdserverpb.TxnRequest, room *mvcc.Room) bo
 // overflows reports whether a transaction exceeds MaxRevisionBytes or the free memory in a view. It may walk the index.
 func (s *Service) overflows(v *mvcc.View, r *etcdserverpb.TxnRequest) bool {
 	most, free := s.c.MaxRevisionBytes, s.freeMemory()
-	return v.InUse+machine.CopiedByTxn(v, r) > most && largerBranch(v, r, most, writtenBytes) > most ||
-		v.MostDeleteMemory() > free && largerBranch(v, r, free, deleteMemory) > free
+	if v.MostDeleteMemory() > free && largerBranch(v, r, free, deleteMemory) > free {
+		s.c.Logger.Warn("refused a delete that does not fit into the memory: delete the keys in parts", zap.Int64("free-bytes", free))
+		return true
+	}
+	return v.InUse+machine.CopiedByTxn(v, r) > most && largerBranch(v, r, most, writtenBytes) > most
 }
 
 // measure returns a size of one operation in bytes. It may stop counting when the size exceeds most.
