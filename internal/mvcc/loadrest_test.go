@@ -97,8 +97,9 @@ func TestLoadContext_KeepsToItsSpareBytes(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		return int64(after.TotalAlloc - before.TotalAlloc)
 	}
-	require.Greater(t, allocated(1<<30), int64(versions*keyBytes))
-	require.Less(t, allocated(spare), int64(versions*keyBytes/2))
+	// In some builds, the engine's blocks are on the Go heap. Both loads must find its cache in the same state.
+	allocated(spare)
+	require.Greater(t, allocated(1<<30)-allocated(spare), int64(versions*keyBytes*3/4))
 }
 
 func TestJoinBulks_EndsAtTheFirstMissingVersion(t *testing.T) {
