@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -100,6 +101,34 @@ func TestLoadContext_KeepsToItsSpareBytes(t *testing.T) {
 	// In some builds, the engine's blocks are on the Go heap. Both loads must find its cache in the same state.
 	allocated(spare)
 	require.Greater(t, allocated(1<<30)-allocated(spare), int64(versions*keyBytes*3/4))
+}
+
+// The store would take an uncounted record for garbage, and rewrite its segment.
+func TestLoadContext_CountsTheRecordsThatDoNotFit(t *testing.T) {
+	fs := disk.New()
+	segments := func() []string {
+		names, err := fs.List("store")
+		require.NoError(t, err)
+		return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".seg") })
+	}
+	s := open(t, fs)
+	u, err := Load(s, 1, 0)
+	require.NoError(t, err)
+	for i := range 10 {
+		u.Put(fmt.Append(nil, i), nil, 0)
+	}
+	revision := u.End()
+	commit(t, s, u)
+	require.NoError(t, s.Flush())
+	require.NoError(t, s.Close())
+	before := segments()
+
+	s = open(t, fs)
+	defer s.Close()
+	_, err = LoadContext(t.Context(), s, revision, 0, 500)
+	require.NoError(t, err)
+	require.NoError(t, s.Defragment(t.Context(), nil))
+	require.Equal(t, before, segments())
 }
 
 func TestJoinBulks_EndsAtTheFirstMissingVersion(t *testing.T) {

@@ -76,5 +76,6 @@ func TestInstall_AcceptsASnapshotWithoutCompactedRecords(t *testing.T) {
 		_, err := sender.Sweep()
 		require.NoError(t, err)
 	}
+	require.NoError(t, sender.Data.Store().Defragment(t.Context(), nil)) // a segment keeps deleted records until its rewrite
 	require.NoError(t, receiver.Install(transfer(t, sender, receiver)))
 }
