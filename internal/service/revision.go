@@ -18,7 +18,7 @@ const maxRevisionBytes = 2560 << 20
 // leastFreeMemory is the memory that deletes may always take. A member that is short of memory needs them.
 const leastFreeMemory = 16 << 20
 
-// smallDelete is a size of deleted names that always fits leastFreeMemory.
+// smallDelete is a size of deleted names that fits leastFreeMemory, with up to wholeVisits keys.
 const smallDelete = 256 << 10
 
 // freeMemory returns the memory that the deletes of one request may take. If they took more, the kernel would kill all
