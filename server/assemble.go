@@ -49,7 +49,7 @@ func (m *Member) prepare() (*raft.Node, error) {
 	}
 	last := d.Log.Last()
 	m.users.Replayed.Index, m.users.Replayed.Term = last.Index, last.Term
-	m.passwords = password.New(password.Options{Cost: int(c.BcryptCost)})
+	m.passwords = password.New(password.Options{Cost: int(c.BcryptCost), LimitCPU: m.limitCPU})
 	m.look()
 	members, _, err := m.state.LoggedMembers()
 	if err != nil {
@@ -100,7 +100,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		StateBytes:     func() int64 { return m.state.View().Keys.InUse },
 		ShortOfMemory:  m.shortOfMemory,
 		Unbounded:      pbwire.TouchesMany,
-		Rest:           func(resume func()) { time.AfterFunc(restSpan, resume) },
+		Rest:           m.restSweep,
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),
 		LongPause:      c.ElectionTimeout,
 		RequestTicks:   int64((requestTimeout + 2*c.ElectionTimeout) / c.HeartbeatInterval),
@@ -135,6 +135,7 @@ func (m *Member) newService(answers *service.Answers) *service.Service {
 		FirstID:         proposer.FirstRequestID(d.Identity.MemberID),
 		MaxRequestBytes: int(c.MaxRequestBytes),
 		FreeMemory:      m.freeMemory,
+		LimitCPU:        m.limitCPU,
 		MaxTxnOps:       int(c.MaxTxnOps),
 		Quota:           c.quota(),
 		Space:           m.space,

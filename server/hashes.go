@@ -18,7 +18,7 @@ func (m *Member) routineHash() {
 	for {
 		select {
 		case step := <-m.hashes:
-			for rest := pace(); !m.stopping() && step(); {
+			for rest := m.pace(); !m.stopping() && step(); {
 				rest()
 			}
 			m.replica.ResumeSweep()

@@ -55,7 +55,8 @@ func (m *Member) openState(ctx context.Context) error {
 				OnFatal:       func(err error) { m.fail(fmt.Errorf("the store has failed: %w", err)) },
 				AroundCommit:  m.counts.AroundCommit,
 				BeforeRetry:   func() { time.Sleep(retrySpan) },
-				Pace:          pace,
+				Pace:          m.pace,
+				LimitCPU:      m.limitCPU,
 				LittleSpace:   m.littleSpace,
 				SampleTimeout: func() <-chan time.Time { return time.After(sampleSpan) },
 			},
@@ -80,7 +81,7 @@ func (m *Member) openState(ctx context.Context) error {
 			},
 			Room:             m.roomBy((*space.Watch).AdmitFiles),
 			RoomToReceive:    m.roomBy((*space.Watch).AdmitSnapshot),
-			Pace:             pace,
+			Pace:             m.pace,
 			AroundCheckpoint: m.counts.AroundCheckpoint,
 		},
 		Opened:      m.logTornTail,
@@ -95,7 +96,7 @@ func (m *Member) openState(ctx context.Context) error {
 		OnLogins:         m.users.OnLogins,
 		RoomToDefragment: m.roomBy((*space.Watch).AdmitDefragment),
 		AroundDefragment: m.defragment,
-		PaceBackup:       func() func() { return whileActive(&m.activity, pace()) },
+		PaceBackup:       m.paceBackup,
 		Applied: func(entries []*raftpb.Entry) {
 			m.activity.Note() // a follower takes part in writes without having clients
 			m.archiveEntries(entries)

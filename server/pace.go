@@ -20,9 +20,25 @@ const retrySpan = 10 * time.Millisecond
 const sampleSpan = 2 * time.Millisecond
 
 // pace returns a function for background work to call between its steps. Only one goroutine may use that function.
-func pace() (rest func()) { return paceOn(processors.Own()) }
+func (m *Member) pace() (rest func()) { return m.withinLimit(paceOn(processors.Own())) }
 
-// paceOn is pace for n processors. With two of them, the work runs for 0.5 ms between its rests, and may delay each step
+// paceBackup is like pace. While the member is idle, only its CPU limit applies.
+func (m *Member) paceBackup() (rest func()) {
+	return m.withinLimit(whileActive(&m.activity, paceOn(processors.Own())))
+}
+
+// restSweep implements replica.Config.Rest.
+func (m *Member) restSweep(resume func()) { time.AfterFunc(restSpan, m.withinLimit(resume)) }
+
+// withinLimit returns a function that sleeps as long as the CPU limit requires, and then calls next.
+func (m *Member) withinLimit(next func()) func() {
+	return func() {
+		m.limitCPU()
+		next()
+	}
+}
+
+// paceOn returns the rests for n processors. With two of them, the work runs for 0.5 ms between its rests, and may delay each step
 // of a request by that time. With more, requests find other processors.
 func paceOn(n int) (rest func()) {
 	if n >= paceShare {

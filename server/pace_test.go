@@ -2,11 +2,16 @@ package server
 
 import (
 	"io"
+	"path"
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/processors"
@@ -75,4 +80,50 @@ func TestPace_BackupChecksTheActivity(t *testing.T) {
 		now = now.Add(time.Hour) // only a request that the backup has not seen counts so much later
 		return err == nil && !m.activity.Recent(now)
 	}, 20*time.Second, time.Millisecond)
+}
+
+func TestPace_BackgroundWorkKeepsTheCPULimit(t *testing.T) {
+	var callers sync.Map
+	env := defaultEnvironment()
+	env.limitCPU = func() {
+		stack := make([]uintptr, 8)
+		for frames, more := runtime.CallersFrames(stack[:runtime.Callers(2, stack)]), true; more; {
+			var f runtime.Frame
+			f, more = frames.Next()
+			callers.Store(path.Base(f.Function), true)
+		}
+	}
+	m := startWith(t, testConfig(t), env)
+	conn := dial(t, m)
+	do := func(method string, request any) {
+		_, err := call[emptypb.Empty](t, conn, method, request)
+		require.NoError(t, err, method)
+	}
+	require.NoError(t, put(t, conn, "large", 1<<20))
+	do("KV/Compact", &etcdserverpb.CompactionRequest{Revision: putKeys(t, m, "a", "a"), Physical: true})
+	do("Maintenance/Defragment", &etcdserverpb.DefragmentRequest{})
+	do("Maintenance/Hash", &etcdserverpb.HashRequest{})
+	do("Auth/UserAdd", &etcdserverpb.AuthUserAddRequest{Name: "a", Password: "b"})
+	file, err := m.state.Backup(t.Context())
+	require.NoError(t, err)
+	defer file.Close()
+	_, err = file.WriteTo(io.Discard)
+	require.NoError(t, err)
+	for _, work := range []string{
+		"store.tableFile.Write", "store.(*Store).neededRecords", "store.VerifyFile", "backup.(*Snapshot).worked",
+		"service.(*Service).answerWholeHash", "password.generate",
+	} {
+		_, called := callers.Load(work)
+		assert.True(t, called, work)
+	}
+}
+
+func TestPace_SweepWaitsForTheCPULimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Member{environment: environment{limitCPU: func() { time.Sleep(time.Second) }}}
+		began, resumed := time.Now(), make(chan time.Duration)
+		m.restSweep(func() { resumed <- time.Since(began) })
+		require.Zero(t, time.Since(began), "the raft loop does not wait")
+		require.Equal(t, time.Second+restSpan, <-resumed)
+	})
 }

@@ -1,6 +1,7 @@
 // Package processors lends processors to Go's scheduler, for work that would occupy one for long. Without them, other
 // goroutines would wait, and the runtime would poll the network less often. With them, the operating system shares the
-// CPUs among the threads. Activity shows such work whether requests need the CPUs.
+// CPUs among the threads. Activity shows such work whether requests need the CPUs. Governor keeps it within the CPU limit
+// of a container.
 //
 // Each change of GOMAXPROCS briefly stops all goroutines, and waits for a running garbage collection to end.
 package processors

@@ -140,10 +140,13 @@ func (s *Service) HashKV(ctx context.Context, revision int64) (h mvcc.Hash, curr
 }
 
 // stillWanted returns a function that returns an error when ctx has ended or the member is about to
-// stop. A hash of many keys takes seconds, so the function also lets waiting goroutines run.
+// stop. A hash of many keys takes seconds, so the function also lets waiting goroutines run, and calls Config.LimitCPU.
 func (s *Service) stillWanted(ctx context.Context) func() error {
 	return func() error {
 		runtime.Gosched()
+		if s.c.LimitCPU != nil {
+			s.c.LimitCPU()
+		}
 		select {
 		case <-s.drain:
 			return errs.Stopped

@@ -51,6 +51,8 @@ type Config struct {
 	MaxRevisionBytes int64
 	// FreeMemory, if set, returns the bytes that the process can still take. Deletes that need more are refused. It must not block.
 	FreeMemory func() int64
+	// LimitCPU, if set, is called between the steps of a hash of the store, from several goroutines. It may sleep.
+	LimitCPU func()
 	// Version is the version of the server, StorageVersion that of its data.
 	Version, StorageVersion string
 	// Quota limits the size of the records that are not compacted.

@@ -80,6 +80,12 @@ type tableFile struct {
 	store *Store
 }
 
+// Write implements vfs.File. The engine has no other hook between the steps of its flushes and compactions.
+func (t tableFile) Write(p []byte) (int, error) {
+	t.store.opts.LimitCPU()
+	return t.File.Write(p)
+}
+
 // Sync implements vfs.File.
 func (t tableFile) Sync() error { return errors.Join(t.store.flushRecords(), t.File.Sync()) }
 
@@ -204,6 +210,7 @@ func (s *Store) neededRecords(from, to int64, fn func(Revision) error) error {
 		if s.tidying.stopping() {
 			return errors.Join(errStopped, c.Close())
 		}
+		s.opts.LimitCPU()
 		if err := fn(c.Revision()); err != nil {
 			return errors.Join(err, c.Close())
 		}

@@ -3,44 +3,22 @@ package container
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/client"
-	"etcd.alt/test/member"
 )
-
-// limitedProgram returns a script that runs etcd in a control group with a memory limit.
-func limitedProgram(t *testing.T, limit string) string {
-	groups, _ := os.ReadFile("/proc/self/cgroup")
-	_, own, ok := strings.Cut(string(groups), ":memory:")
-	if !ok {
-		t.Skip("the kernel has no memory controller of cgroup v1")
-	}
-	own, _, _ = strings.Cut(own, "\n")
-	group, err := os.MkdirTemp(filepath.Join("/sys/fs/cgroup/memory", own), "etcd")
-	if err != nil {
-		t.Skip("cannot create a control group:", err)
-	}
-	t.Cleanup(func() { require.NoError(t, os.Remove(group)) })
-	require.NoError(t, os.WriteFile(filepath.Join(group, "memory.limit_in_bytes"), []byte(limit), 0))
-	require.NoError(t, os.WriteFile(filepath.Join(group, "memory.swappiness"), []byte("0"), 0))
-	script := filepath.Join(t.TempDir(), "etcd")
-	text := fmt.Appendf(nil, "#!/bin/sh\necho $$ >%q/cgroup.procs && exec %q \"$@\"\n", group, member.Build(t))
-	require.NoError(t, os.WriteFile(script, text, 0o700))
-	return script
-}
 
 // The keys take 130 MB, so the heap cannot double. A copy of the key for each version does not fit either, and
 // neither does a delete of all keys.
 func TestMember_RunsAndRestartsWithinItsLimit(t *testing.T) {
 	const keys, keyBytes, versions, perTxn = 65_000, 2000, 2, 100
-	m := member.Of(t, limitedProgram(t, "352M"))
+	g := newGroup(t, "memory")
+	g.set("memory.limit_in_bytes", "352M")
+	g.set("memory.swappiness", "0")
+	m := g.member()
 	m.Start()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

@@ -23,7 +23,7 @@ var tools = map[string][]string{
 	"test/backup":          {"client", "test/member"},
 	"test/bubble":          {},
 	"test/colddisk":        {"internal/segment"},
-	"test/container":       {"client", "test/member"},
+	"test/container":       {"api/etcdserverpb", "client", "test/member"},
 	"test/crash":           {"test/member", "test/smalldisk"},
 	"test/ctl":             {},
 	"test/emptyroot":       {},

@@ -35,6 +35,9 @@ type Options struct {
 	Parallel   int // hashes that are computed at once; 0: GOMAXPROCS/share, at least 1
 	Queue      int // limit of waiting calls; 0: 8192
 	PerAddress int // limit of waiting calls per address; 0: 1024
+
+	// LimitCPU, if set, is called after each round of a hash, from several goroutines. It may sleep.
+	LimitCPU func()
 }
 
 func (o Options) withDefaults() Options {
@@ -191,6 +194,9 @@ func (k *Keeper) pause(ctx context.Context) func() error {
 	return func() error {
 		if k.closed() {
 			return ErrClosed
+		}
+		if k.options.LimitCPU != nil {
+			k.options.LimitCPU()
 		}
 		cpu.yield(&k.requests)
 		return ctx.Err()

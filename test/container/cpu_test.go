@@ -1,0 +1,34 @@
+package container
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/etcdserverpb"
+)
+
+// periods returns the number of periods in which the group has run, and of those in which the kernel has stopped it.
+func (g group) periods() (all, throttled int) {
+	text, err := os.ReadFile(filepath.Join(g.dir, "cpu.stat"))
+	require.NoError(g.t, err)
+	_, err = fmt.Sscanf(string(text), "nr_periods %d\nnr_throttled %d", &all, &throttled)
+	require.NoError(g.t, err)
+	return all, throttled
+}
+
+func TestMember_HashesWithinItsCPULimit(t *testing.T) {
+	g := newGroup(t, "cpu")
+	g.set("cpu.cfs_quota_us", "40000")
+	m := g.member()
+	m.Args("--bcrypt-cost=14")
+	m.Start()
+	allBefore, throttledBefore := g.periods()
+	user := &etcdserverpb.AuthUserAddRequest{Name: "a", Password: "b"}
+	require.NoError(t, m.Dial().Invoke(t.Context(), "/etcdserverpb.Auth/UserAdd", user, &etcdserverpb.AuthUserAddResponse{}))
+	all, throttled := g.periods()
+	require.Less(t, throttled-throttledBefore, (all-allBefore)/2)
+}
