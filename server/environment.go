@@ -26,11 +26,11 @@ type environment struct {
 	shortOfMemory func() (usable int64, short bool)
 	// freeMemory is service.Config.FreeMemory. It is nil for an embedded member.
 	freeMemory func() int64
-	// limitCPU is called between the steps of background work; see processors.Governor. For an embedded member it does nothing.
-	limitCPU func()
+	// govern is processors.Governor.Rest. It is nil for an embedded member.
+	govern func()
 }
 
 // defaultEnvironment returns the file system and the resolver of the operating system, without hooks.
 func defaultEnvironment() environment {
-	return environment{fs: vfs.Default, resolver: net.DefaultResolver, limitCPU: func() {}}
+	return environment{fs: vfs.Default, resolver: net.DefaultResolver}
 }

@@ -87,7 +87,7 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	defer limiter.Stop()
 	env := defaultEnvironment()
 	env.shortOfMemory, env.freeMemory = limiter.Short, limiter.Free
-	env.limitCPU = processors.NewGovernor().Rest
+	env.govern = processors.NewGovernor().Rest
 	m, err := startIn(ctx, env, c, logger)
 	if err != nil {
 		return startFailure(ctx, err, logger)

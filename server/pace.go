@@ -30,7 +30,18 @@ func (m *Member) paceBackup() (rest func()) {
 // restSweep implements replica.Config.Rest.
 func (m *Member) restSweep(resume func()) { time.AfterFunc(restSpan, m.withinLimit(resume)) }
 
-// withinLimit returns a function that sleeps as long as the CPU limit requires, and then calls next.
+// limitCPU sleeps as long as the CPU limit of the container requires. The start and the stop may use the whole limit.
+func (m *Member) limitCPU() {
+	select {
+	case <-m.ready:
+		if m.govern != nil && !m.stopping() {
+			m.govern()
+		}
+	default:
+	}
+}
+
+// withinLimit returns a function that calls limitCPU and then next.
 func (m *Member) withinLimit(next func()) func() {
 	return func() {
 		m.limitCPU()

@@ -85,8 +85,8 @@ func TestPace_BackupChecksTheActivity(t *testing.T) {
 func TestPace_BackgroundWorkKeepsTheCPULimit(t *testing.T) {
 	var callers sync.Map
 	env := defaultEnvironment()
-	env.limitCPU = func() {
-		stack := make([]uintptr, 8)
+	env.govern = func() {
+		stack := make([]uintptr, 12)
 		for frames, more := runtime.CallersFrames(stack[:runtime.Callers(2, stack)]), true; more; {
 			var f runtime.Frame
 			f, more = frames.Next()
@@ -100,6 +100,7 @@ func TestPace_BackgroundWorkKeepsTheCPULimit(t *testing.T) {
 		require.NoError(t, err, method)
 	}
 	require.NoError(t, put(t, conn, "large", 1<<20))
+	do("KV/Compact", &etcdserverpb.CompactionRequest{Revision: putKeys(t, m, "a"), Physical: true})
 	do("KV/Compact", &etcdserverpb.CompactionRequest{Revision: putKeys(t, m, "a", "a"), Physical: true})
 	do("Maintenance/Defragment", &etcdserverpb.DefragmentRequest{})
 	do("Maintenance/Hash", &etcdserverpb.HashRequest{})
@@ -111,7 +112,7 @@ func TestPace_BackgroundWorkKeepsTheCPULimit(t *testing.T) {
 	require.NoError(t, err)
 	for _, work := range []string{
 		"store.tableFile.Write", "store.(*Store).neededRecords", "store.VerifyFile", "backup.(*Snapshot).worked",
-		"service.(*Service).answerWholeHash", "password.generate",
+		"service.(*Service).answerWholeHash", "password.generate", "server.(*Member).routineHash",
 	} {
 		_, called := callers.Load(work)
 		assert.True(t, called, work)
@@ -120,10 +121,24 @@ func TestPace_BackgroundWorkKeepsTheCPULimit(t *testing.T) {
 
 func TestPace_SweepWaitsForTheCPULimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &Member{environment: environment{limitCPU: func() { time.Sleep(time.Second) }}}
+		m := &Member{environment: environment{govern: func() { time.Sleep(time.Second) }}, ready: make(chan struct{})}
+		close(m.ready)
 		began, resumed := time.Now(), make(chan time.Duration)
 		m.restSweep(func() { resumed <- time.Since(began) })
 		require.Zero(t, time.Since(began), "the raft loop does not wait")
 		require.Equal(t, time.Second+restSpan, <-resumed)
 	})
+}
+
+func TestPace_StartAndStopUseTheWholeCPULimit(t *testing.T) {
+	rests := 0
+	m := &Member{environment: environment{govern: func() { rests++ }}, ready: make(chan struct{}), stopTicks: make(chan struct{})}
+	m.limitCPU()
+	require.Zero(t, rests)
+	close(m.ready)
+	m.limitCPU()
+	require.Equal(t, 1, rests)
+	close(m.stopTicks)
+	m.limitCPU()
+	require.Equal(t, 1, rests)
 }

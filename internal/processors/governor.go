@@ -65,12 +65,12 @@ func NewGovernor() *Governor {
 	}}
 }
 
-// Rest sleeps if the process is near its CPU limit, for at most one period. Background work calls it between steps of
-// a millisecond or less. Most calls only read the clock.
+// Rest sleeps if the process is near its CPU limit, for at most one period. Background work calls it between its steps.
+// They should be short: a step that runs on into a rest counts towards busyShare. Most calls only read the clock.
 func (g *Governor) Rest() {
 	if d := g.delay(); d > 0 {
 		time.Sleep(d)
-		g.delay() // takes the sample that ends the rest, before the next step can add to it
+		g.delay() // measures the rest. Even if another one is due, the caller does one step first
 	}
 }
 

@@ -54,7 +54,7 @@ func (p *process) work(workers int) (mean, peak float64) {
 
 func TestGovernor_KeepsEachPeriodWithinTheLimit(t *testing.T) {
 	for cpus, workers := range map[float64]int{0.1: 1, 0.5: 2, 1: 3, 4: 8} {
-		for _, requests := range []float64{0, 0.2, 0.4} {
+		for _, requests := range []float64{0, 0.2, 0.45} {
 			synctest.Test(t, func(t *testing.T) {
 				p := newProcess(cpus, requests)
 				time.Sleep(time.Hour) // unused time earns no burst
@@ -66,7 +66,7 @@ func TestGovernor_KeepsEachPeriodWithinTheLimit(t *testing.T) {
 	}
 }
 
-func TestGovernor_RequestsDoNotStarveTheWork(t *testing.T) {
+func TestGovernor_ManyRequestsSuspendTheRests(t *testing.T) {
 	for _, requests := range []float64{0.55, 0.7, 1} {
 		synctest.Test(t, func(t *testing.T) {
 			mean, _ := newProcess(0.5, requests).work(1)

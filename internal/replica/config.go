@@ -51,7 +51,7 @@ type Config struct {
 	// stage applies such a request, and each large task, so that the loop keeps sending heartbeats.
 	Unbounded func(request []byte) bool
 	// Rest, if set, is called after each millisecond of sweeping. It must not block, and must arrange that resume is
-	// called a moment later, on any goroutine. Until then the loop does not sweep. Without rests the loop never sleeps
+	// called later, on any goroutine. Until then the loop does not sweep. Without rests the loop never sleeps
 	// during a sweep, and Go's scheduler polls the network only every 10 ms if its other processors are busy, too.
 	Rest func(resume func())
 	// SlowAppend is how long an append may take before a leader transfers its leadership. It does the same if

@@ -36,8 +36,8 @@ type Options struct {
 	// Pace, if set, is called when records are about to be rewritten in the background. The rewrite then calls rest regularly, and rest may
 	// sleep to leave time for requests.
 	Pace func() (rest func())
-	// LimitCPU, if set, is called for each write to a table, and for each record of a rewrite or defragmentation. It is
-	// called from several goroutines, and may sleep.
+	// LimitCPU, if set, is called for each write to a table, and for each record of a segment that is rewritten. It may sleep, and
+	// must be safe for concurrent use. It is not called while writes may stall, or while the disk is nearly full.
 	LimitCPU func()
 
 	// LittleSpace, if set, reports whether the disk is nearly full. Segments with little garbage are then rewritten, too.
@@ -113,9 +113,6 @@ func (o Options) withDefaults() Options {
 	}
 	if o.SampleTimeout == nil {
 		o.SampleTimeout = func() <-chan time.Time { return nil }
-	}
-	if o.LimitCPU == nil {
-		o.LimitCPU = func() {}
 	}
 	if o.Pace == nil {
 		o.Pace = func() (rest func()) { return nil }

@@ -82,7 +82,7 @@ type tableFile struct {
 
 // Write implements vfs.File. The engine has no other hook between the steps of its flushes and compactions.
 func (t tableFile) Write(p []byte) (int, error) {
-	t.store.opts.LimitCPU()
+	t.store.limitCPU()
 	return t.File.Write(p)
 }
 
@@ -210,7 +210,7 @@ func (s *Store) neededRecords(from, to int64, fn func(Revision) error) error {
 		if s.tidying.stopping() {
 			return errors.Join(errStopped, c.Close())
 		}
-		s.opts.LimitCPU()
+		s.limitCPU()
 		if err := fn(c.Revision()); err != nil {
 			return errors.Join(err, c.Close())
 		}

@@ -33,6 +33,13 @@ func (s *Store) manyPending() bool {
 	return s.records.Pending() > int64(memTableStop/2*s.opts.MemTableBytes)
 }
 
+// limitCPU calls Options.LimitCPU, unless writes need the background work soon.
+func (s *Store) limitCPU() {
+	if s.opts.LimitCPU != nil && !s.stall.stalled.Load() && !s.stall.tight.Load() && !s.manyPending() && !s.littleSpace() {
+		s.opts.LimitCPU()
+	}
+}
+
 // flushAgain starts another flush if so many records were committed during the last one that MayStall holds. Otherwise it
 // would hold until the next commit. The engine calls flushAgain with its locks held, so that needs a goroutine.
 func (s *Store) flushAgain() {

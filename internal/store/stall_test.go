@@ -159,3 +159,17 @@ func TestCompactions_RunOneAtATimeWithLittleSpace(t *testing.T) {
 		require.Equal(t, want, upper)
 	}
 }
+
+func TestLimitCPU_IsSkippedWhileWritesNeedTheWork(t *testing.T) {
+	var called, full atomic.Bool
+	s, err := Open(Options{FS: disk.New(), Dir: testDir, LimitCPU: func() { called.Store(true) }, LittleSpace: full.Load})
+	require.NoError(t, err)
+	defer s.Close()
+	for name, urgent := range map[string]*atomic.Bool{"stalled": &s.stall.stalled, "tight": &s.stall.tight, "full": &full} {
+		for _, set := range []bool{true, false} {
+			urgent.Store(set)
+			s.limitCPU()
+			require.Equal(t, !set, called.Swap(false), name)
+		}
+	}
+}

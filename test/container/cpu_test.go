@@ -22,13 +22,15 @@ func (g group) periods() (all, throttled int) {
 
 func TestMember_HashesWithinItsCPULimit(t *testing.T) {
 	g := newGroup(t, "cpu")
-	g.set("cpu.cfs_quota_us", "40000")
+	g.set("cpu.cfs_quota_us", "20000")
 	m := g.member()
-	m.Args("--bcrypt-cost=14")
+	m.Args("--bcrypt-cost=8")
 	m.Start()
 	allBefore, throttledBefore := g.periods()
-	user := &etcdserverpb.AuthUserAddRequest{Name: "a", Password: "b"}
-	require.NoError(t, m.Dial().Invoke(t.Context(), "/etcdserverpb.Auth/UserAdd", user, &etcdserverpb.AuthUserAddResponse{}))
+	for i := range 20 {
+		user := &etcdserverpb.AuthUserAddRequest{Name: fmt.Sprint(i), Password: "b"}
+		require.NoError(t, m.Dial().Invoke(t.Context(), "/etcdserverpb.Auth/UserAdd", user, &etcdserverpb.AuthUserAddResponse{}))
+	}
 	all, throttled := g.periods()
 	require.Less(t, throttled-throttledBefore, (all-allBefore)/2)
 }

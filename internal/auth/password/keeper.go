@@ -36,7 +36,8 @@ type Options struct {
 	Queue      int // limit of waiting calls; 0: 8192
 	PerAddress int // limit of waiting calls per address; 0: 1024
 
-	// LimitCPU, if set, is called after each round of a hash, from several goroutines. It may sleep.
+	// LimitCPU, if set, is called after each round of a hash, from several goroutines. It may sleep. Calls that are
+	// older than a second skip it, unless the last login from their address has failed.
 	LimitCPU func()
 }
 
@@ -105,12 +106,13 @@ func (k *Keeper) Hash(ctx context.Context, user, address, password string) (hash
 	if len(password) > MaxLength {
 		return nil, ErrTooLong
 	}
+	came := time.Now()
 	w, err := k.acquire(ctx, user, address)
 	if err != nil {
 		return nil, err
 	}
 	defer k.release(w)
-	return k.hash([]byte(password), k.options.Cost, k.pause(ctx))
+	return k.hash([]byte(password), k.options.Cost, k.pause(ctx, w, came))
 }
 
 // Compare reports whether password matches the hash that lookup returns. lookup is called when
@@ -154,7 +156,7 @@ func (k *Keeper) compareInTurn(ctx context.Context, user, address string, lookup
 		return false, errLate
 	}
 	began := time.Now()
-	same, err := k.compare(hash, []byte(password), k.pause(ctx))
+	same, err := k.compare(hash, []byte(password), k.pause(ctx, w, came))
 	same = same && fits && err == nil
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -187,15 +189,19 @@ func (k *Keeper) affordable(hash []byte, most int) bool {
 // of the CPU to other threads. It is cheap, and never blocks.
 func (k *Keeper) GiveWay() { k.requests.Note() }
 
+// urgentAge is the age of a call from which its hash skips Options.LimitCPU, unless its address was refused. So a
+// backlog of logins gets the whole CPU limit, and a flood of wrong passwords does not.
+const urgentAge = time.Second
+
 // pause returns the function that is called after each round of a hash. It yields the CPU, and
-// returns an error if ctx has ended or the Keeper is closed.
-func (k *Keeper) pause(ctx context.Context) func() error {
+// returns an error if ctx has ended or the Keeper is closed. came is the time of the call.
+func (k *Keeper) pause(ctx context.Context, w *waiter, came time.Time) func() error {
 	var cpu yields
 	return func() error {
 		if k.closed() {
 			return ErrClosed
 		}
-		if k.options.LimitCPU != nil {
+		if k.options.LimitCPU != nil && (w.suspect || time.Since(came) < urgentAge) {
 			k.options.LimitCPU()
 		}
 		cpu.yield(&k.requests)
