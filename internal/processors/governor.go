@@ -66,7 +66,7 @@ func NewGovernor() *Governor {
 }
 
 // Rest sleeps if the process is near its CPU limit, for at most one period. Background work calls it between its steps.
-// They should be short: a step that runs on into a rest counts towards busyShare. Most calls only read the clock.
+// Most calls only read the clock.
 func (g *Governor) Rest() {
 	if d := g.delay(); d > 0 {
 		time.Sleep(d)
@@ -82,7 +82,10 @@ func (g *Governor) delay() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Since(g.began)
-	if now >= g.mu.restUntil && int64(now) >= g.freeUntil.Load() {
+	switch {
+	case now < g.mu.restUntil:
+		g.sampleLocked(now) // the caller's step has run during the rest, so only the remainder shows the use of requests
+	case int64(now) >= g.freeUntil.Load():
 		g.planLocked(now)
 	}
 	return max(g.mu.restUntil-now, 0)
@@ -98,9 +101,9 @@ func (g *Governor) planLocked(now time.Duration) {
 		g.freeUntil.Store(int64(s.limitUntil))
 		return
 	}
-	g.sampleLocked(now)
-	switch {
-	case g.probeLocked():
+	rested := s.restUntil > s.last.wall
+	switch used := g.sampleLocked(now); {
+	case rested && g.probeLocked(used):
 		g.freeUntil.Store(int64(now + suspendedPeriods*s.limit.period))
 	case s.excess > s.limit.share(burstShare, s.limit.period):
 		s.restUntil = now + time.Duration(float64(s.excess)/(targetShare*s.limit.cpus))
@@ -109,25 +112,24 @@ func (g *Governor) planLocked(now time.Duration) {
 	}
 }
 
-// sampleLocked accounts for the CPU time since the last sample.
-func (g *Governor) sampleLocked(now time.Duration) {
+// sampleLocked returns the usage since the last sample, and adds it to the excess.
+func (g *Governor) sampleLocked(now time.Duration) usage {
 	s, total := &g.mu, g.cpuTime()
-	wall, cpu := now-s.last.wall, total-s.last.cpu
-	if s.restUntil > s.last.wall {
-		s.rests = usage{s.rests.wall + wall, s.rests.cpu + cpu}
-	}
+	used := usage{now - s.last.wall, total - s.last.cpu}
 	s.last = usage{now, total}
-	s.excess = min(max(s.excess+cpu-s.limit.share(targetShare, wall), 0), s.limit.share(targetShare, s.limit.period))
+	s.excess += used.cpu - s.limit.share(targetShare, used.wall)
+	s.excess = min(max(s.excess, 0), s.limit.share(targetShare, s.limit.period))
+	return used
 }
 
-// probeLocked reports whether the process has exceeded busyShare during recent rests. It counts each rest once.
-func (g *Governor) probeLocked() (busy bool) {
-	l, rests := g.mu.limit, g.mu.rests
-	if rests.wall < probePeriods*l.period {
-		return false
+// probeLocked records a rest. After rests of probePeriods, it reports whether the process has exceeded busyShare in them.
+func (g *Governor) probeLocked(rest usage) (busy bool) {
+	s := &g.mu
+	s.rests = usage{s.rests.wall + rest.wall, s.rests.cpu + rest.cpu}
+	if s.rests.wall >= probePeriods*s.limit.period {
+		busy, s.rests = s.rests.cpu > s.limit.share(busyShare, s.rests.wall), usage{}
 	}
-	g.mu.rests = usage{}
-	return rests.cpu > l.share(busyShare, rests.wall)
+	return busy
 }
 
 // share returns a fraction of the CPU time that the limit allows in a span of time.

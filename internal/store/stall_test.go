@@ -168,8 +168,9 @@ func TestLimitCPU_IsSkippedWhileWritesNeedTheWork(t *testing.T) {
 	for name, urgent := range map[string]*atomic.Bool{"stalled": &s.stall.stalled, "tight": &s.stall.tight, "full": &full} {
 		for _, set := range []bool{true, false} {
 			urgent.Store(set)
+			called.Store(false)
 			s.limitCPU()
-			require.Equal(t, !set, called.Swap(false), name)
+			require.Equal(t, !set, called.Load(), name)
 		}
 	}
 }
