@@ -8,23 +8,16 @@ import (
 // watcher. It is reused.
 type batch struct {
 	number   uint64
-	events   []event
+	events   eventList
 	matches  []match // the watchers' lists of events, linked by next
 	watchers []*watcher
-	streams  []*Stream // the streams of the watchers; CatchUp does not use it
-	arena    []byte    // the newest chunk of the encoded events
-	bytes    int       // the size of all encoded events
-	out      []byte    // the encoded responses; only CatchUp uses it
+	streams  []*Stream       // the streams of the watchers; CatchUp does not use it
+	arena    []byte          // the newest chunk of the encoded events
+	bytes    int             // the size of all encoded events
+	out      []byte          // the encoded responses; only CatchUp uses it
+	previous [stepBytes]byte // room for the read of one previous record
 	// incomplete means that some wanted events lack their previous record.
 	incomplete bool
-}
-
-// event is an encoded event, with and without the previous record.
-type event struct {
-	change *mvcc.Change // nil in the batches of CatchUp
-	plain  []byte
-	full   []byte // nil if no watcher wants the previous record
-	wanted bool   // a watcher wants the previous record
 }
 
 // match is an element of a watcher's list of events.
@@ -44,18 +37,18 @@ func (b *batch) reset(number uint64) {
 
 // release drops the events and their watchers, and the buffers if they are large.
 func (b *batch) release() {
-	clear(b.events)
+	b.events.reset()
 	clear(b.watchers)
 	clear(b.streams)
-	b.events, b.matches, b.watchers, b.streams, b.arena = b.events[:0], b.matches[:0], b.watchers[:0], b.streams[:0], b.arena[:0]
+	b.matches, b.watchers, b.streams, b.arena = b.matches[:0], b.watchers[:0], b.streams[:0], b.arena[:0]
 	if cap(b.arena)+cap(b.out)+8*cap(b.matches) > keepArena {
-		b.events, b.matches, b.watchers, b.streams, b.arena, b.out = nil, nil, nil, nil, nil, nil
+		b.events, b.matches, b.watchers, b.streams, b.arena, b.out = eventList{}, nil, nil, nil, nil, nil
 	}
 }
 
 // event adds a change as the last event.
 func (b *batch) event(c *mvcc.Change) {
-	b.events = append(b.events, event{change: c, plain: b.encode(c, nil)})
+	b.events.push(event{change: c, plain: b.encode(c, nil)})
 }
 
 // encode returns an event in the arena. A full arena is followed by a new one. It is not copied, because the earlier events
@@ -72,7 +65,7 @@ func (b *batch) encode(c *mvcc.Change, prev []byte) []byte {
 
 // complete adds the previous record to event i.
 func (b *batch) complete(i int, c *mvcc.Change, prev []byte) {
-	e := &b.events[i]
+	e := b.events.at(i)
 	if e.full = e.plain; prev != nil {
 		e.full = b.encode(c, prev)
 	}
@@ -82,9 +75,9 @@ func (b *batch) complete(i int, c *mvcc.Change, prev []byte) {
 // event of the batch.
 func (b *batch) add(w *watcher, revision int64) (first bool) {
 	i := int32(len(b.matches))
-	at := int32(len(b.events) - 1)
+	at := int32(b.events.len() - 1)
 	b.matches = append(b.matches, match{event: at, next: -1})
-	e := &b.events[at]
+	e := b.events.last()
 	e.wanted = e.wanted || w.prev
 	w.revision = revision
 	if w.batch == b.number {
@@ -99,15 +92,15 @@ func (b *batch) add(w *watcher, revision int64) (first bool) {
 
 // has reports whether the last event is already in the list of w.
 func (b *batch) has(w *watcher) bool {
-	return w.batch == b.number && int(b.matches[w.last].event) == len(b.events)-1
+	return w.batch == b.number && int(b.matches[w.last].event) == b.events.len()-1
 }
 
 // of returns event i as it is encoded for w.
 func (b *batch) of(w *watcher, i int32) []byte {
 	if w.prev {
-		return b.events[i].full
+		return b.events.at(int(i)).full
 	}
-	return b.events[i].plain
+	return b.events.at(int(i)).plain
 }
 
 // size returns the bytes of a watcher's events.

@@ -3,6 +3,7 @@ package watch
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"etcd.alt/internal/mvcc"
 )
@@ -32,10 +33,10 @@ type finding struct {
 	last   map[string]past // by key, if a watcher wants previous records
 }
 
-// past has the records of a key before and after the revision past.main. nil means that the key did not exist.
+// past is the record of a put at revision main.
 type past struct {
-	main          int64
-	before, after []byte
+	main   int64
+	record []byte
 }
 
 // recentShare defines recent watchers: they lack at most 1/recentShare of the revisions that the last one lacks.
@@ -95,7 +96,7 @@ func (f *finding) read(most int) (next int64, err error) {
 		if !known {
 			known = true
 			b.event(c)
-			b.events[len(b.events)-1].change = nil
+			b.events.last().change = nil
 			f.bytes += len(c.Record)
 		}
 		b.add(w, c.Revision.Main)
@@ -166,7 +167,7 @@ func (f *finding) changes(watched func(key string) bool, fn func(*mvcc.Change) b
 // index may show that the watched keys are quiet for much longer. The search takes about as long as the empty slices
 // before it, and is repeated when their number has doubled.
 func (f *finding) skip(next int64) int64 {
-	if len(f.batch.events) > 0 {
+	if f.batch.events.len() > 0 {
 		f.empty = 0
 		return next
 	}
@@ -195,34 +196,30 @@ func (f *finding) quietUntil(from int64, steps int) (next int64, left int) {
 
 // complete adds the previous record to the event for c, if a watcher wants that record. The
 // parameter event reports whether c was just added to the batch. The first time a slice needs the
-// previous record of a key, complete reads it from the store. After that, f.last tracks all changes
-// of the key and supplies the record.
+// previous record of a key, complete reads it from the store. After that, f.last tracks the puts
+// of the key and supplies the record, until the key is deleted.
 func (f *finding) complete(c *mvcc.Change, event bool) (err error) {
-	at := len(f.batch.events) - 1
-	wanted := event && f.batch.events[at].wanted
+	b := f.batch
+	wanted := event && b.events.last().wanted
 	p, known := f.last[c.Key()]
-	switch {
-	case !known && !wanted:
-		return nil
-	case known && p.main < c.Revision.Main:
-		p.before = p.after
-	case !known:
-		if p.before, err = f.view.Previous(c, nil); err != nil {
-			return err
+	if wanted {
+		prev := p.record
+		if !known || p.main == c.Revision.Main { // all events of a revision have the record from before that revision
+			if prev, err = f.view.Previous(c, b.previous[:0]); err != nil {
+				return err
+			}
 		}
+		b.complete(b.events.len()-1, c, prev)
+		f.bytes += len(prev)
 	}
-	if p.main, p.after = c.Revision.Main, nil; !c.Tombstone {
-		p.after = append([]byte(nil), c.Record...)
-	}
-	if f.last == nil {
-		f.last = map[string]past{}
-	}
-	f.last[string([]byte(c.Key()))] = p
-	if wanted && c.Creates() {
-		f.batch.complete(at, c, nil)
-	} else if wanted {
-		f.batch.complete(at, c, p.before)
-		f.bytes += len(p.before)
+	switch {
+	case c.Tombstone:
+		delete(f.last, c.Key())
+	case known || wanted:
+		if f.last == nil {
+			f.last = map[string]past{}
+		}
+		f.last[strings.Clone(c.Key())] = past{c.Revision.Main, slices.Clone(c.Record)}
 	}
 	return nil
 }

@@ -333,10 +333,10 @@ func (h *Hub) completeLocked() bool {
 	b := &h.batch
 	var view *mvcc.View
 	var room [parallelReads]int
-	for i := 0; i < len(b.events) && !b.incomplete; {
+	for i := 0; i < b.events.len() && !b.incomplete; {
 		wanted := room[:0]
-		for ; i < len(b.events) && len(wanted) < parallelReads; i++ {
-			if b.events[i].wanted {
+		for ; i < b.events.len() && len(wanted) < parallelReads; i++ {
+			if b.events.at(i).wanted {
 				wanted = append(wanted, i)
 			}
 		}

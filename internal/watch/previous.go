@@ -21,7 +21,6 @@ const (
 type previousReader struct {
 	now  func() time.Time // set by Run; without it, all reads are sequential
 	slow bool
-	buf  [stepBytes]byte // room for one record
 }
 
 // complete adds the previous records to at most parallelReads events of b, which are given by their indexes.
@@ -44,8 +43,8 @@ func (p *previousReader) inSequence(view *mvcc.View, b *batch, events []int) err
 		if b.incomplete = b.bytes > completeBytes; b.incomplete {
 			break
 		}
-		c := b.events[i].change
-		prev, err := view.Previous(c, p.buf[:0])
+		c := b.events.at(i).change
+		prev, err := view.Previous(c, b.previous[:0])
 		if err != nil {
 			return err
 		}
@@ -64,7 +63,7 @@ func (p *previousReader) inParallel(view *mvcc.View, b *batch, events []int) err
 	for k, i := range events {
 		reading.Go(func() {
 			began := p.now()
-			records[k], failed[k] = view.Previous(b.events[i].change, nil)
+			records[k], failed[k] = view.Previous(b.events.at(i).change, nil)
 			slow[k] = p.now().Sub(began) >= slowRead
 		})
 	}
@@ -77,7 +76,7 @@ func (p *previousReader) inParallel(view *mvcc.View, b *batch, events []int) err
 		if b.incomplete = b.bytes > completeBytes; b.incomplete {
 			break
 		}
-		b.complete(i, b.events[i].change, records[k])
+		b.complete(i, b.events.at(i).change, records[k])
 	}
 	return nil
 }

@@ -216,7 +216,7 @@ func TestCancel_IsTheLastResponse(t *testing.T) {
 	f, _ := stream.plan()
 	next, err := f.read(100)
 	require.NoError(t, err)
-	require.Len(t, f.batch.events, 1)
+	require.Equal(t, 1, f.batch.events.len())
 	stream.Cancel(1)
 	stream.tell(f, next)
 	require.Equal(t, []string{"1@2 created", "1@2 canceled"}, hear(s))
@@ -348,7 +348,7 @@ func TestHub_KeepsNoDeliveredEvents(t *testing.T) {
 	r.settle()
 	require.True(t, s.read().Created)
 	require.Len(t, s.read().Events, 1)
-	require.Empty(t, r.hub.batch.events)
+	require.Zero(t, r.hub.batch.events.len())
 }
 
 // Step unlocks the hub while it reads previous records. It has found its watchers by then, but has not delivered their events.
