@@ -2,6 +2,8 @@ package lease
 
 import (
 	"cmp"
+	"iter"
+	"math"
 	"strings"
 
 	"github.com/tidwall/btree"
@@ -150,8 +152,14 @@ const degree = 16
 // Get returns the lease with an ID.
 func (s *State) Get(id int64) (Lease, bool) { return s.leases.Get(id) }
 
-// EachKey does the same as View.EachKey. fn must not change the State.
-func (s *State) EachKey(id int64, fn func(key string) bool) { eachKey(s.keys, id, fn) }
+// Keys returns the keys of a lease in ascending order, and their number. The sequence is valid until the State changes.
+func (s *State) Keys(id int64) (keys iter.Seq[string], n int) {
+	keys = func(yield func(string) bool) { eachKey(s.keys, id, yield) }
+	for range keys {
+		n++
+	}
+	return keys, n
+}
 
 // KeyFrom does the same as View.KeyFrom.
 func (s *State) KeyFrom(id int64, from string) (key string, ok bool) {
@@ -179,6 +187,18 @@ func (s *State) Move(key string, from, to int64) {
 		keys.Set(hanging{to, strings.Clone(key)})
 		s.moved = true
 	}
+}
+
+// detachAll detaches all keys of a lease. It drops whole subtrees, without copying them.
+func (s *State) detachAll(id int64) {
+	if _, ok := s.KeyFrom(id, ""); !ok {
+		return
+	}
+	end, highest := hanging{lease: id + 1}, id == math.MaxInt64
+	if highest {
+		end, _ = s.keys.Max()
+	}
+	s.keys.DeleteRange(hanging{lease: id}, end, &btree.DeleteRangeOptions{NoReturn: true, MaxInclusive: highest})
 }
 
 // Publish returns the present leases, and the changes since the last call. The caller owns the

@@ -3,6 +3,7 @@ package lease
 import (
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -75,7 +76,6 @@ func TestState_AgainstAModel(t *testing.T) {
 				case 1:
 					if there {
 						for _, key := range s.keysOf(id) {
-							s.Move(key, id, 0)
 							delete(n.on, key)
 						}
 						delete(n.leases, id)
@@ -119,12 +119,48 @@ func TestState_AgainstAModel(t *testing.T) {
 	}
 }
 
-func (s *State) keysOf(id int64) (keys []string) {
-	s.EachKey(id, func(key string) bool {
-		keys = append(keys, key)
-		return true
-	})
-	return keys
+func (s *State) keysOf(id int64) []string {
+	keys, _ := s.Keys(id)
+	return slices.Collect(keys)
+}
+
+// The tree has up to four levels. The IDs include neighbours and both extremes.
+func TestRevoke_DetachesOnlyItsOwnKeys(t *testing.T) {
+	db, err := store.Open(store.Options{FS: disk.New(), Dir: "store"})
+	require.NoError(t, err)
+	defer db.Close()
+	b := db.NewBatch()
+	defer b.Discard()
+	ids := []int64{math.MinInt64, -1, 1, 2, 3, 4, math.MaxInt64 - 1, math.MaxInt64}
+	rng, s, want := rand.New(rand.NewPCG(1, 2)), newState(), map[int64][]string{}
+	check := func(v *View) {
+		total := 0
+		for _, id := range ids {
+			require.True(t, slices.Equal(want[id], v.Keys(id)), "lease %d", id)
+			total += len(want[id])
+		}
+		require.Equal(t, total, v.keys.Len())
+	}
+	for range 600 {
+		id := ids[rng.IntN(len(ids))]
+		if _, ok := s.Get(id); !ok {
+			s.Grant(b, id, 1)
+			want[id] = make([]string, rng.IntN(1<<rng.IntN(16)))
+			for _, i := range rng.Perm(len(want[id])) {
+				want[id][i] = fmt.Sprintf("%05d", i)
+				s.Move(want[id][i], 0, id)
+			}
+			continue
+		}
+		_, n := s.Keys(id)
+		require.Equal(t, len(want[id]), n)
+		before, _ := s.Publish()
+		s.Revoke(b, id)
+		check(before)
+		delete(want, id)
+		after, _ := s.Publish()
+		check(after)
+	}
 }
 
 // A new View is made only after a change.

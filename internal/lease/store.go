@@ -63,12 +63,13 @@ func (s *State) Checkpoint(b *store.Batch, id, remaining int64) {
 	s.note(l, Checkpointed)
 }
 
-// Revoke deletes a lease. Its keys must be gone already.
+// Revoke deletes a lease, and detaches its keys. The caller deletes them from the keyspace.
 func (s *State) Revoke(b *store.Batch, id int64) {
 	l, ok := s.leases.Delete(id)
 	if !ok {
 		return
 	}
+	s.detachAll(id)
 	b.Delete(store.SpaceLease, binary.BigEndian.AppendUint64(nil, uint64(id)))
 	s.note(l, Revoked)
 }

@@ -35,11 +35,7 @@ func (m *Machine) revoke(r *etcdserverpb.LeaseRevokeRequest) error {
 	if _, ok := m.leases.Get(r.ID); !ok {
 		return errs.LeaseNotFound
 	}
-	m.leases.EachKey(r.ID, func(key string) bool {
-		m.keys.Delete(key)
-		return true
-	})
-	hang(m.leases, m.keys)
+	m.keys.DeleteLeased(m.leases.Keys(r.ID))
 	m.leases.Revoke(m.batch, r.ID)
 	return nil
 }

@@ -1,8 +1,6 @@
 package mvcc
 
 import (
-	"strings"
-
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
 )
@@ -78,13 +76,13 @@ func (g *garbage) pushReplaced(v *version, bytes int64) {
 	g.replaced.push(replaced{v, total + bytes})
 }
 
-// pushTombstone records a tombstone. It copies the key.
+// pushTombstone records a tombstone. It keeps key, which must not be part of a much larger allocation.
 func (g *garbage) pushTombstone(key string, v *version) {
 	total := g.tombstoneTotal
 	if last := g.tombstones.last(); last != nil {
 		total = last.total
 	}
-	g.tombstones.push(tombstone{strings.Clone(key), v, total + recordBytes(key, v)})
+	g.tombstones.push(tombstone{key, v, total + recordBytes(key, v)})
 }
 
 // compact returns the bytes of the records that become due at revision.

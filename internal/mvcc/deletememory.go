@@ -1,7 +1,8 @@
 package mvcc
 
 // Until its revision is in the store, each deleted key has a version, a Change, places in the queues of the garbage, a
-// record and an entry. The sizes include the garbage of lists that grow.
+// record and an entry. These take about 320 bytes and two copies of the name. The sizes below leave a margin: the long
+// lists cannot use the gaps in the heap, and watchers copy the events.
 const (
 	deletedKeyBytes   = 450
 	deletedKeyCopies  = 5

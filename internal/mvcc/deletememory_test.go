@@ -17,7 +17,7 @@ func TestDeleteMemory_CountsLiveKeysAndTheirLeases(t *testing.T) {
 	for key, lease := range map[string]int64{"a": 0, "bb": 7, "c": 0} {
 		u.Put([]byte(key), nil, lease)
 	}
-	u.Delete("c")
+	deleteKey(t, u, "c")
 	u.End()
 	v := commit(t, s, u)
 	all := v.DeleteMemory([]byte("a"), []byte("z"), math.MaxInt64)

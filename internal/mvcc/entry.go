@@ -23,6 +23,14 @@ func appendEntry(b []byte, key string, v *version) []byte {
 	return append(b, key...)
 }
 
+// mostEntryOverhead returns the most bytes that an entry has beside its key.
+func mostEntryOverhead(tombstone bool) int {
+	if tombstone {
+		return 0
+	}
+	return 3*binary.MaxVarintLen64 + binary.MaxVarintLen32
+}
+
 var errEntry = errors.New("mvcc: malformed entry")
 
 // stored holds the fields of a live version's entry.

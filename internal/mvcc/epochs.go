@@ -45,9 +45,20 @@ type epoch struct {
 	sums        []int32 // sums[i] is the net of the first i changes
 }
 
-// add records a change. Changes come in the order of their revisions.
+// expect announces n changes at revision main. If they would displace all epochs, expect drops these at once, and add
+// ignores that revision.
+func (e *epochs) expect(n int, main int64) {
+	if n >= (e.kept+1)*epochLen {
+		*e = epochs{floor: main, kept: e.kept}
+	}
+}
+
+// add records a change, and keeps key. Changes come in the order of their revisions.
 func (e *epochs) add(key string, main int64, delta int32) {
-	e.open = append(e.open, change{strings.Clone(key), main, delta})
+	if main <= e.floor { // since needs only later changes
+		return
+	}
+	e.open = append(e.open, change{key, main, delta})
 	e.openBytes += len(key)
 	if len(e.open) < epochLen && e.openBytes < epochBytes {
 		return

@@ -234,7 +234,7 @@ func TestHeld_CountsAtTheRevisionOfTheRequest(t *testing.T) {
 	require.NoError(t, err)
 	u.Put([]byte("k"), make([]byte, 10_000), 0)
 	before := u.End()
-	u.Delete("k")
+	deleteKey(t, u, "k")
 	u.End()
 	v := commit(t, s, u)
 	q := &etcdserverpb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z"), SortTarget: etcdserverpb.RangeRequest_VALUE}

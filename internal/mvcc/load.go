@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -55,7 +56,7 @@ func (u *Update) mergePages(ctx context.Context, versions pages, readers int) er
 		u.garbage.pushReplaced(r.version, r.bytes)
 	}
 	for t := range inOrder(tombstones) {
-		u.garbage.pushTombstone(t.key, t.version)
+		u.garbage.pushTombstone(strings.Clone(t.key), t.version)
 	}
 	return nil
 }

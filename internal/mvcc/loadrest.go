@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 
 	"etcd.alt/internal/store"
@@ -53,6 +54,9 @@ func (u *Update) insertRest(ctx context.Context, from store.Revision) error {
 // a tombstone.
 func (u *Update) insertVersion(key string, v *version) {
 	w := u.keyspace.writer
+	if !v.live() {
+		key = strings.Clone(key) // hang keeps it
+	}
 	u.inUse += recordBytes(key, v)
 	leaf, slot, known := w.root.place(key)
 	if !known {

@@ -22,7 +22,7 @@ func unevenHistory(t *testing.T, s *store.Store, r *rand.Rand) (revisions []int6
 	require.NoError(t, err)
 	for i := range 200 {
 		for range r.IntN(8) {
-			u.Delete(fmt.Sprint("key/", r.IntN(400)))
+			deleteKey(t, u, fmt.Sprint("key/", r.IntN(400)))
 		}
 		for range 1 + r.IntN(30) {
 			u.Put(fmt.Append(nil, "key/", r.IntN(400)), make([]byte, r.IntN(50)), r.Int64N(3))

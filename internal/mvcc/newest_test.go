@@ -18,10 +18,10 @@ func TestIsNewest_FindsLaterPutsAndDeletes(t *testing.T) {
 	for _, key := range keys {
 		u.Put([]byte(key), nil, 0)
 	}
-	u.Delete("deleted at once")
+	deleteKey(t, u, "deleted at once")
 	first := u.End()
 	u.Put([]byte("replaced"), nil, 0)
-	u.Delete("deleted")
+	deleteKey(t, u, "deleted")
 	u.End()
 	commit(t, s, u)
 	for sub, key := range keys {

@@ -34,7 +34,7 @@ func TestRunningSum_GivesTheHashOfTheStore(t *testing.T) {
 	for round := range 20 {
 		for range 2 + r.IntN(30) {
 			for i := range 1 + r.IntN(3) {
-				if key := fmt.Sprint(i, r.IntN(3)); r.IntN(4) > 0 || !u.Delete(key) {
+				if key := fmt.Sprint(i, r.IntN(3)); r.IntN(4) > 0 || !deleteKey(t, u, key) {
 					u.Put([]byte(key), make([]byte, r.IntN(markBytes/2)), r.Int64N(2))
 				}
 			}

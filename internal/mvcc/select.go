@@ -47,7 +47,10 @@ func backward(r *etcdserverpb.RangeRequest) bool {
 func endsAtLimit(r *etcdserverpb.RangeRequest) bool { return byKey(r) || natural(r) }
 
 // collect returns the live keys of span at rev, in key order.
-func (v *View) collect(s span, rev int64) (list []found) {
+func (v *View) collect(s span, rev int64) []found { return v.appendLive(nil, s, rev) }
+
+// appendLive is like collect, and appends to list.
+func (v *View) appendLive(list []found, s span, rev int64) []found {
 	v.eachLive(s, rev, func(f found) bool {
 		list = append(list, f)
 		return true

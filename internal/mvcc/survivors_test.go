@@ -29,7 +29,7 @@ func TestSurvivors_GiveTheHashOfTheStore(t *testing.T) {
 			for range revisions {
 				u.revision += r.Int64N(c.gap + 1)
 				for i := range 1 + r.IntN(3) {
-					if key := fmt.Sprint(i, r.IntN(30)); r.IntN(4) > 0 || !u.Delete(key) {
+					if key := fmt.Sprint(i, r.IntN(30)); r.IntN(4) > 0 || !deleteKey(t, u, key) {
 						u.Put([]byte(key), make([]byte, r.IntN(markBytes/2)), 0)
 					}
 				}

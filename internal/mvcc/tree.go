@@ -122,12 +122,6 @@ func (w *writer) publish(revision int64) tree {
 // get returns the newest version of key, or nil if there is none.
 func (w *writer) get(key string) *version { return tree{root: w.root}.get(key) }
 
-// set makes v the newest version of an existing key. It does not change the live counts.
-func (w *writer) set(key string, v *version) {
-	leaf, slot, _ := w.root.place(key)
-	leaf.setHeadIn(slot, v)
-}
-
 // own returns n if it belongs to the writer. Otherwise it returns a copy that does. The copy shares the
 // keys of n, and the heads of a leaf.
 func (w *writer) own(n *node) *node {
@@ -172,7 +166,7 @@ func (n *node) noteKey(head *version) {
 	}
 }
 
-// add adds delta to the live counts on the path to an existing key, which was created or deleted at revision main.
+// add adds delta to the live counts on the path to an existing key. Keys of its leaf were created or deleted at revision main.
 func (w *writer) add(key string, delta int, main int64) {
 	w.root = w.own(w.root)
 	for n := w.root; ; {

@@ -316,3 +316,9 @@ func BenchmarkTree_Get(b *testing.B) {
 		}
 	}
 }
+
+// set makes v the newest version of an existing key. It does not change the live counts.
+func (w *writer) set(key string, v *version) {
+	leaf, slot, _ := w.root.place(key)
+	leaf.setHeadIn(slot, v)
+}

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"etcd.alt/internal/store"
 )
@@ -66,7 +65,11 @@ type Update struct {
 
 // Save writes the changes since the last Publish to b. The caller must commit b before Publish.
 func (u *Update) Save(b *store.Batch) {
-	b.Grow(len(u.changes))
+	entryBytes := 0
+	for i := range u.changes {
+		entryBytes += len(u.changes[i].key) + mostEntryOverhead(u.changes[i].Tombstone)
+	}
+	b.Grow(len(u.changes), entryBytes)
 	for i := range u.changes {
 		c := &u.changes[i]
 		u.entry = appendEntry(u.entry[:0], c.key, c.version)
@@ -211,7 +214,7 @@ func (u *Update) Put(key, val []byte, lease int64) {
 		w.add(view(key), 1, v.main)
 	}
 	if !old.live() {
-		u.epochs.add(view(key), v.main, 1)
+		u.epochs.add(string(key), v.main, 1)
 	}
 	if lease != was {
 		u.moves = append(u.moves, Move{view(kv[at : at+len(key)]), was, lease})
@@ -219,52 +222,9 @@ func (u *Update) Put(key, val []byte, lease int64) {
 	u.note(Change{Revision: v.revision(), Record: kv, key: view(kv[at : at+len(key)]), version: v})
 }
 
-// hang links v, which is not visible yet, in front of old, and records the resulting garbage.
+// hang links v, which is not visible yet, in front of old, and records the resulting garbage. If v is a tombstone, hang
+// keeps key.
 func (u *Update) hang(key string, v, old *version) {
 	v.older.Store(old)
 	u.garbage.push(key, v, old)
-}
-
-// DeleteRange deletes the keys of a range and returns how many there were. If room is not nil, it returns
-// their records, too.
-func (u *Update) DeleteRange(key, end []byte, room *Room) (deleted int64, records Records, err error) {
-	now := u.Now()
-	list := now.collect(newSpan(key, end), now.Revision)
-	if room != nil {
-		if records, err = u.records(list, room); err != nil {
-			return 0, Records{}, err
-		}
-	}
-	u.changes = slices.Grow(u.changes, len(list))
-	for _, f := range list {
-		u.delete(f.key, f.version)
-	}
-	return int64(len(list)), records, nil
-}
-
-// Delete deletes a key, and reports whether it existed.
-func (u *Update) Delete(key string) bool {
-	v := u.keyspace.writer.get(key)
-	if !v.live() {
-		return false
-	}
-	u.delete(key, v)
-	return true
-}
-
-// delete adds a tombstone to a live key.
-func (u *Update) delete(key string, old *version) {
-	w := u.keyspace.writer
-	v := newVersion(store.Revision{Main: u.revision + 1, Sub: u.sub}, 0, 0, 0)
-	u.inUse += recordBytes(key, v)
-	u.hang(key, v, old)
-	w.set(key, v)
-	w.add(key, -1, v.main)
-	u.epochs.add(key, v.main, -1)
-	record := appendKeyValue(make([]byte, 0, len(key)+8), key, 0, 0, 0, "", 0)
-	own := view(record[len(record)-len(key):])
-	if was := old.lease(); was != 0 {
-		u.moves = append(u.moves, Move{own, was, 0})
-	}
-	u.note(Change{Revision: v.revision(), Tombstone: true, Record: record, key: own, version: v})
 }

@@ -39,7 +39,8 @@ func (h *history) add(changes ...change) *history {
 	for _, c := range changes {
 		for i := 0; i < len(c.pairs); i += 2 {
 			if c.pairs[i+1] == "" {
-				h.update.Delete(c.pairs[i])
+				_, _, err := h.update.DeleteRange([]byte(c.pairs[i]), nil, nil)
+				require.NoError(h.t, err)
 			} else {
 				h.update.Put([]byte(c.pairs[i]), []byte(c.pairs[i+1]), 0)
 			}

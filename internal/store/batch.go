@@ -29,8 +29,21 @@ var droppedLists = sync.Pool{New: func() any { return new([]segment.Dropped) }}
 // NewBatch returns an empty batch.
 func (s *Store) NewBatch() *Batch { return &Batch{store: s, batch: s.db.NewBatch()} }
 
-// Grow makes room for n more calls of SetRecord.
-func (b *Batch) Grow(n int) { b.records = slices.Grow(b.records, n) }
+// Grow makes room for n more calls of SetRecord, with entries of entryBytes in total.
+func (b *Batch) Grow(n, entryBytes int) {
+	b.records = slices.Grow(b.records, n)
+	// The engine would double its buffer many times. It has no other way to reserve room in an existing batch.
+	if size := n*entryOverhead + entryBytes; size > reusedBatchBytes {
+		b.fail(b.batch.SetRepr(slices.Grow(b.batch.Repr(), size+appliedRoom)))
+	}
+}
+
+// Sizes in the engine's batch.
+const (
+	entryOverhead    = 1 + 1 + (recordKeyBytes + 1) + 3 // the kind, the key with its length, and the length of an entry
+	appliedRoom      = 4 << 10                          // for the applied record, which follows the entries
+	reusedBatchBytes = 1 << 20                          // the engine reuses buffers up to this size
+)
 
 // SetRecord writes a record and its entry. The index is built from the entries at startup. value is an encoded
 // KeyValue, which the caller must not modify afterwards. Records must be written in the order of their revisions, each
@@ -150,6 +163,7 @@ func (b *Batch) applyNow() error {
 
 // Discard releases the batch. Uncommitted changes are dropped.
 func (b *Batch) Discard() {
+	b.records = nil
 	if b.dropped != nil {
 		*b.dropped = (*b.dropped)[:0]
 		droppedLists.Put(b.dropped)
