@@ -189,7 +189,7 @@ func (s *State) Move(key string, from, to int64) {
 	}
 }
 
-// detachAll detaches all keys of a lease. It drops whole subtrees, without copying them.
+// detachAll detaches all keys of a lease. The deletion of a range copies fewer nodes than a Move of each key.
 func (s *State) detachAll(id int64) {
 	if _, ok := s.KeyFrom(id, ""); !ok {
 		return

@@ -10,23 +10,36 @@ import (
 // DeleteRange deletes the keys of a range and returns how many there were. If room is not nil, it returns
 // their records, too.
 func (u *Update) DeleteRange(key, end []byte, room *Room) (deleted int64, records Records, err error) {
-	now, s, most := u.Now(), newSpan(key, end), 1
+	now, s, n := u.Now(), newSpan(key, end), 1
 	if s.ranged {
-		most = now.tree.count(s)
+		n = now.countSmallFirst(s)
 	}
 	if room != nil {
-		list := now.appendLive(make([]found, 0, most), s, now.Revision)
+		list := now.appendLive(make([]found, 0, n), s, now.Revision)
 		if records, err = u.records(list, room); err != nil {
 			return 0, Records{}, err
 		}
 	}
-	d := u.beginDeletion(most)
+	d := u.beginDeletion(n)
 	// Deleted keys stay in the tree, so the walk is not disturbed.
 	now.eachLive(s, now.Revision, func(f found) bool {
 		d.delete(f.key)
 		return true
 	})
 	return d.end(), records, nil
+}
+
+// countSmallFirst returns the number of live keys of a span. It begins with a short walk, because the sums of the tree
+// take about as many cache misses as a whole leaf.
+func (v *View) countSmallFirst(s span) (n int) {
+	v.eachLive(s, v.Revision, func(found) bool {
+		n++
+		return n < fanout
+	})
+	if n < fanout {
+		return n
+	}
+	return v.count(s, v.Revision)
 }
 
 // DeleteLeased deletes the n keys of a lease that ends. Moves does not return them. Sorted keys take the least time. The
@@ -59,6 +72,9 @@ func (u *Update) beginDeletion(expected int) deletion {
 	return deletion{u: u, expected: expected}
 }
 
+// manyMoves is the number of moves from which a deletion expects a lease on each remaining key.
+const manyMoves = 1024
+
 // delete adds a tombstone to a key, if the key is live. The key is copied.
 func (d *deletion) delete(key string) {
 	slot, ok := d.find(key)
@@ -74,14 +90,17 @@ func (d *deletion) delete(key string) {
 	d.leaf.setHeadIn(slot, v)
 	u.epochs.add(own, v.main, -1)
 	if was := old.lease(); was != 0 && !d.leaseEnds {
-		u.moves = append(slices.Grow(u.moves, max(d.expected-d.deleted, 1)), Move{own, was, 0})
+		if len(u.moves) >= manyMoves {
+			u.moves = slices.Grow(u.moves, max(d.expected-d.deleted, 0))
+		}
+		u.moves = append(u.moves, Move{own, was, 0})
 	}
 	u.note(Change{Revision: v.revision(), Tombstone: true, Record: record, key: own, version: v})
 	d.deleted, d.uncounted, d.lastKey = d.deleted+1, d.uncounted+1, own
 }
 
 // fetchAfter is the number of deleted keys of a leaf after which its other keys will probably follow.
-const fetchAfter = 2
+const fetchAfter = 6
 
 // find moves to the leaf for key. If the leaf has key, find returns its slot.
 func (d *deletion) find(key string) (slot int, ok bool) {
