@@ -94,9 +94,10 @@ full: build ## fill a member's disk, kill it, free space again
 
 FILESYSTEMS ?= xfs btrfs
 .PHONY: filesystems
-filesystems: build ## the tests of the storage, and ROUNDS kills of a loaded member, on each of FILESYSTEMS; needs root
+filesystems: build ## a full disk, the tests of the storage, and ROUNDS kills of a loaded member, on each of FILESYSTEMS; needs root
 	./scripts/deps filesystems
 	@set -e; for type in $(FILESYSTEMS); do echo "== $$type"; \
+		CRASH_FILE_SYSTEM=$$type $(GO) test -count=1 ./test/crash -run TestFileSystem; \
 		CRASH_ROUNDS=$(ROUNDS) ./scripts/filesystem $$type $(GO) test -count=1 -timeout 2h ./test/crash \
 			$(addprefix ./internal/,archive datadir segment space store unlink wal); \
 	done

@@ -127,6 +127,25 @@ func (b *bulk) thin(t *testing.T, conn *grpc.ClientConn) {
 	require.NoError(t, invoke(t.Context(), conn, "Compact", &etcdserverpb.CompactionRequest{Revision: revision, Physical: true}, &etcdserverpb.CompactionResponse{}))
 }
 
+// fillAndThin fills the disk, kills the member and frees space, in three rounds.
+func (b *bulk) fillAndThin(t *testing.T, m *member.Member, disk string) {
+	for round := range 3 {
+		b.fill(t, m)
+		require.GreaterOrEqual(t, len(b.mu.sums)*bulkValue, 50<<20, "round %d", round)
+		t.Logf("round %d: %d MiB in %d keys, %d MiB of the disk are free", round, len(b.mu.sums)*bulkValue>>20, len(b.mu.sums), smalldisk.Free(t, disk)>>20)
+		m.Kill()
+		m.Start()
+		b.verify(t, m)
+		conn := m.Dial()
+		b.thin(t, conn)
+		began := time.Now()
+		takesPuts(t, m, conn)
+		t.Logf("it takes puts again %v after the compaction", time.Since(began).Round(time.Millisecond))
+		require.NoError(t, conn.Close())
+		b.verify(t, m)
+	}
+}
+
 // takesPuts waits until the member accepts puts.
 func takesPuts(t *testing.T, m *member.Member, conn *grpc.ClientConn) {
 	t.Helper()
@@ -157,21 +176,7 @@ func TestADiskThatFills(t *testing.T) {
 		m.Args("--data-dir", filepath.Join(disk, "data"))
 		b := newBulk()
 		m.Start()
-		for round := range 3 {
-			b.fill(t, m)
-			require.GreaterOrEqual(t, len(b.mu.sums)*bulkValue, 50<<20, "round %d", round)
-			t.Logf("round %d: %d MiB in %d keys, %d MiB of the disk are free", round, len(b.mu.sums)*bulkValue>>20, len(b.mu.sums), smalldisk.Free(t, disk)>>20)
-			m.Kill()
-			m.Start()
-			b.verify(t, m)
-			conn := m.Dial()
-			b.thin(t, conn)
-			began := time.Now()
-			takesPuts(t, m, conn)
-			t.Logf("it takes puts again %v after the compaction", time.Since(began).Round(time.Millisecond))
-			require.NoError(t, conn.Close())
-			b.verify(t, m)
-		}
+		b.fillAndThin(t, m, disk)
 		b.fill(t, m)
 		smalldisk.Resize(t, disk, 384<<20)
 		conn := m.Dial()
@@ -190,52 +195,74 @@ func TestADiskThatFills(t *testing.T) {
 
 // Other programs fill the disk to the last byte. The member must delete its reserve and
 // continue to run.
-func TestADiskThatOthersFill(t *testing.T) {
-	onSmallDisk(t, 192, func(t *testing.T, disk string) {
-		data := filepath.Join(disk, "data")
-		m := member.New(t)
-		m.Args("--data-dir", data)
-		m.Start()
-		conn := m.Dial()
-		defer conn.Close()
-		for i := range 100 {
-			_, err := put(t.Context(), conn, fmt.Sprintf("k%03d", i), "x")
-			require.NoError(t, err)
-		}
-		reserve := filepath.Join(data, "reserve")
-		reserved := func() bool {
-			info, err := os.Stat(reserve)
-			return err == nil && info.Size() == 6<<20
-		}
-		require.True(t, eventually(reserved))
+func TestADiskThatOthersFill(t *testing.T) { onSmallDisk(t, 192, othersFill) }
 
-		ballast, err := os.Create(filepath.Join(disk, "ballast"))
+func othersFill(t *testing.T, disk string) {
+	data := filepath.Join(disk, "data")
+	m := member.New(t)
+	m.Args("--data-dir", data)
+	m.Start()
+	conn := m.Dial()
+	defer conn.Close()
+	for i := range 100 {
+		_, err := put(t.Context(), conn, fmt.Sprintf("k%03d", i), "x")
 		require.NoError(t, err)
-		// Everything except the reserve, which the member deletes meanwhile.
-		require.NoError(t, syscall.Fallocate(int(ballast.Fd()), 0, 0, smalldisk.Free(t, disk)))
-		require.NoError(t, ballast.Close())
-		require.True(t, eventually(func() bool {
-			_, err := os.Stat(reserve)
-			return errors.Is(err, fs.ErrNotExist)
-		}))
-		_, err = put(t.Context(), conn, "k", "x")
-		require.Equal(t, codes.ResourceExhausted, status.Code(err))
-		for i := range 50 {
-			res := &etcdserverpb.DeleteRangeResponse{}
-			require.NoError(t, invoke(t.Context(), conn, "DeleteRange", &etcdserverpb.DeleteRangeRequest{Key: fmt.Appendf(nil, "k%03d", i)}, res))
-			require.EqualValues(t, 1, res.Deleted)
+	}
+	reserve := filepath.Join(data, "reserve")
+	reserved := func() bool {
+		info, err := os.Stat(reserve)
+		return err == nil && info.Size() == smalldisk.Size(t, disk)/32
+	}
+	require.True(t, eventually(reserved))
+
+	ballast, err := os.Create(filepath.Join(disk, "ballast"))
+	require.NoError(t, err)
+	// Everything except the reserve, which the member deletes meanwhile.
+	for size := smalldisk.Free(t, disk); ; size -= 64 << 10 { // Btrfs reports more than it can allocate
+		if err = syscall.Fallocate(int(ballast.Fd()), 0, 0, size); !errors.Is(err, syscall.ENOSPC) {
+			break
 		}
-		require.NoError(t, invoke(t.Context(), conn, "Compact", &etcdserverpb.CompactionRequest{Revision: 150, Physical: true}, &etcdserverpb.CompactionResponse{}))
-		m.Stop()
-		m.Start()
-		_, err = put(t.Context(), conn, "k", "x")
-		require.Equal(t, codes.ResourceExhausted, status.Code(err))
-		require.NoError(t, os.Remove(ballast.Name()))
-		takesPuts(t, m, conn)
-		require.True(t, eventually(reserved))
-		res := &etcdserverpb.RangeResponse{}
-		require.NoError(t, invoke(t.Context(), conn, "Range", &etcdserverpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, res))
-		require.EqualValues(t, 50, res.Count)
-		m.Stop()
+	}
+	require.NoError(t, errors.Join(err, ballast.Close()))
+	require.True(t, eventually(func() bool {
+		_, err := os.Stat(reserve)
+		return errors.Is(err, fs.ErrNotExist)
+	}))
+	_, err = put(t.Context(), conn, "k", "x")
+	require.Equal(t, codes.ResourceExhausted, status.Code(err))
+	for i := range 50 {
+		res := &etcdserverpb.DeleteRangeResponse{}
+		require.NoError(t, invoke(t.Context(), conn, "DeleteRange", &etcdserverpb.DeleteRangeRequest{Key: fmt.Appendf(nil, "k%03d", i)}, res))
+		require.EqualValues(t, 1, res.Deleted)
+	}
+	require.NoError(t, invoke(t.Context(), conn, "Compact", &etcdserverpb.CompactionRequest{Revision: 150, Physical: true}, &etcdserverpb.CompactionResponse{}))
+	m.Stop()
+	m.Start()
+	_, err = put(t.Context(), conn, "k", "x")
+	require.Equal(t, codes.ResourceExhausted, status.Code(err))
+	require.NoError(t, os.Remove(ballast.Name()))
+	takesPuts(t, m, conn)
+	require.True(t, eventually(reserved))
+	res := &etcdserverpb.RangeResponse{}
+	require.NoError(t, invoke(t.Context(), conn, "Range", &etcdserverpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, res))
+	require.EqualValues(t, 50, res.Count)
+	m.Stop()
+}
+
+// Real file systems preallocate blocks, copy on write, and free space late.
+func TestFileSystem_Fills(t *testing.T) {
+	fsType := os.Getenv("CRASH_FILE_SYSTEM")
+	if fsType == "" {
+		t.Skip("It needs root, and runs only with a type in CRASH_FILE_SYSTEM (make filesystems).")
+	}
+	t.Run("others", func(t *testing.T) { smalldisk.RunOn(t, fsType, 1024, othersFill) })
+	t.Run("member", func(t *testing.T) {
+		smalldisk.RunOn(t, fsType, 1024, func(t *testing.T, disk string) {
+			m := member.New(t)
+			m.Args("--data-dir", filepath.Join(disk, "data"))
+			m.Start()
+			newBulk().fillAndThin(t, m, disk)
+			m.Stop()
+		})
 	})
 }

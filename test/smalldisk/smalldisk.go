@@ -1,4 +1,4 @@
-// Package smalldisk provides a small disk in memory for tests that fill it.
+// Package smalldisk provides a small disk for tests that fill it.
 package smalldisk
 
 import (
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -22,20 +23,11 @@ const inside = "TEST_WITH_OWN_MOUNTS"
 func Run(t *testing.T, mib int, test func(t *testing.T, disk string)) {
 	t.Helper()
 	if os.Getenv(inside) == "" {
-		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=20m")
-		cmd.Env = append(os.Environ(), inside+"=1")
-		cmd.SysProcAttr = &syscall.SysProcAttr{
+		runAgain(t, &syscall.SysProcAttr{
 			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
 			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
 			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-			Pdeathsig:   syscall.SIGKILL,
-		}
-		out, err := cmd.CombinedOutput()
-		if errors.Is(err, syscall.EPERM) {
-			t.Skipf("This machine lets nobody make user namespaces, which mounting a small disk needs: %v", err)
-		}
-		t.Logf("%s", out)
-		require.NoError(t, err, "in a process with mounts of its own")
+		})
 		return
 	}
 	disk := t.TempDir()
@@ -44,10 +36,50 @@ func Run(t *testing.T, mib int, test func(t *testing.T, disk string)) {
 	test(t, disk)
 }
 
-// Resize changes the size of the disk.
+// RunOn is like Run, with a file system of a type such as "xfs" in an image. It needs root, loop devices and mkfs.
+func RunOn(t *testing.T, fsType string, mib int, test func(t *testing.T, disk string)) {
+	t.Helper()
+	if os.Getenv(inside) == "" {
+		runAgain(t, &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS})
+		return
+	}
+	disk, image := t.TempDir(), filepath.Join(t.TempDir(), "image")
+	require.NoError(t, os.WriteFile(image, nil, 0o600))
+	require.NoError(t, os.Truncate(image, int64(mib)<<20))
+	for _, args := range [][]string{{"mkfs." + fsType, "-q", image}, {"mount", "-o", "loop", image, disk}} {
+		out, err := exec.Command(args[0], args[1:]...).CombinedOutput()
+		require.NoError(t, err, "%s: %s", args, out)
+	}
+	t.Cleanup(func() { require.NoError(t, syscall.Unmount(disk, 0)) })
+	test(t, disk)
+}
+
+// runAgain runs the calling test in a process with new namespaces. Without the permission for these, it skips the test.
+func runAgain(t *testing.T, namespaces *syscall.SysProcAttr) {
+	t.Helper()
+	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=20m")
+	cmd.Env = append(os.Environ(), inside+"=1")
+	cmd.SysProcAttr = namespaces
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+	out, err := cmd.CombinedOutput()
+	if errors.Is(err, syscall.EPERM) {
+		t.Skipf("This user may not create the namespaces for a small disk: %v", err)
+	}
+	t.Logf("%s", out)
+	require.NoError(t, err, "in a process with mounts of its own")
+}
+
+// Resize changes the size of a disk of Run.
 func Resize(t *testing.T, disk string, bytes int64) {
 	t.Helper()
 	require.NoError(t, syscall.Mount("none", disk, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", bytes)))
+}
+
+// Size returns the bytes of the disk.
+func Size(t *testing.T, disk string) int64 {
+	t.Helper()
+	_, all := sizes(t, disk)
+	return all
 }
 
 // Free returns the free bytes of the disk.
