@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/internal/store"
 	"etcd.alt/test/sim/disk"
 )
 
@@ -69,4 +70,22 @@ func TestDelete_KeepsTheCountsOfAllRevisions(t *testing.T) {
 			require.Equal(t, want, len(v.collect(span, rev)), "at %d of %d", rev, v.Revision)
 		}
 	}
+}
+
+// The epochs and the garbage keep keys, and callers reuse their buffers.
+func TestUpdate_CopiesTheKeysThatItKeeps(t *testing.T) {
+	s := open(t, disk.New())
+	defer s.Close()
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	loaded, written := []byte("loaded"), []byte("written")
+	u.insertVersion(view(loaded), newVersion(store.Revision{Main: 1}, 0, 0, 0))
+	u.Put(written, nil, 0)
+	_, _, err = u.DeleteRange(written, nil, nil)
+	require.NoError(t, err)
+	clear(loaded)
+	clear(written)
+	require.Equal(t, []change{{"written", 2, 1}, {"written", 2, -1}}, u.epochs.open)
+	require.Equal(t, "loaded", u.garbage.tombstones.pop().key)
+	require.Equal(t, "written", u.garbage.tombstones.pop().key)
 }
