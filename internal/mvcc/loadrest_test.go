@@ -98,9 +98,9 @@ func TestLoadContext_KeepsToItsSpareBytes(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		return int64(after.TotalAlloc - before.TotalAlloc)
 	}
-	// In some builds, the engine's blocks are on the Go heap. Both loads must find its cache in the same state.
-	allocated(spare)
-	require.Greater(t, allocated(1<<30)-allocated(spare), int64(versions*keyBytes*3/4))
+	// In some builds, the engine's blocks are on the Go heap. Then a cold cache or background work adds to a sample.
+	least := func(spare int64) int64 { return min(allocated(spare), allocated(spare), allocated(spare)) }
+	require.Greater(t, least(1<<30)-least(spare), int64(versions*keyBytes*3/4))
 }
 
 // The store would take an uncounted record for garbage, and rewrite its segment.
