@@ -114,13 +114,13 @@ func (d *deletion) find(key string) (slot int, ok bool) {
 			return slot, true
 		}
 	}
-	d.count()
+	d.adjustCounts()
 	d.leaf, slot, ok = d.u.keyspace.writer.root.place(key)
 	return slot, ok
 }
 
-// count subtracts the deleted keys of the leaf from the live counts.
-func (d *deletion) count() {
+// adjustCounts subtracts the deleted keys of the leaf from the live counts.
+func (d *deletion) adjustCounts() {
 	if d.uncounted > 0 {
 		d.u.keyspace.writer.add(d.lastKey, -d.uncounted, d.u.revision+1)
 		d.uncounted = 0
@@ -129,6 +129,6 @@ func (d *deletion) count() {
 
 // end completes the live counts, and returns the number of deleted keys.
 func (d *deletion) end() int64 {
-	d.count()
+	d.adjustCounts()
 	return int64(d.deleted)
 }

@@ -27,8 +27,8 @@ type Move struct {
 	From, To int64
 }
 
-// Moves returns the keys that have changed leases since the last call, in order. After Load
-// it returns all keys with leases. The slice is valid until the next change.
+// Moves returns the keys that have changed leases since the last call, in order, except those of DeleteLeased.
+// After Load it returns all keys with leases. The slice is valid until the next change.
 func (u *Update) Moves() []Move {
 	moves := u.moves
 	if u.moves = moves[:0]; cap(moves) > mostSpareChanges {
