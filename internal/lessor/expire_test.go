@@ -45,10 +45,7 @@ func TestCheckpoints_AreResetAgainAfterATimeout(t *testing.T) {
 	m.pass(10 * time.Second)
 	m.grant(2, 1000) // it is applied after the checkpoints
 
-	m.apply.Lock() // the next grant blocks the apply stage, so the reset times out
-	defer m.apply.Unlock()
-	go m.c.Proposer.Propose(t.Context(), auth.Subject{}, &etcdserverpb.InternalRaftRequest{LeaseGrant: &etcdserverpb.LeaseGrantRequest{ID: 3, TTL: 1000}})
-	m.wait(func() bool { return m.left(3) > 0 })
+	m.stallApply() // the reset times out
 	m.mixed.Store(true)
 	m.tick()
 	due := func() bool {

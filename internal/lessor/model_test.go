@@ -44,14 +44,15 @@ type incarnation struct {
 	lease.Lease
 	promised         time.Duration // the latest end that a renewal has promised
 	revoked, expired bool          // expired implies revoked
+	revokedAt        uint64        // the index of the entry
 }
 
 // request is a renewal that a client has sent.
 type request struct {
 	id    int64
 	sent  time.Duration
-	first int  // the number of incarnations that were revoked at that time
-	found bool // the lease existed at that time
+	first int          // the number of incarnations with an applied revocation at that time
+	found *incarnation // the lease at that time, or nil
 }
 
 // answered is a request with its answer.
@@ -103,7 +104,7 @@ func (m *model) deliver(kind raftpb.MessageType, term uint64, message *raftpb.Me
 	message.Type, message.From, message.To, message.Term = &kind, new(uint64(2)), new(uint64(1)), &term
 	require.NoError(m.t, m.c.Replica.Deliver(message))
 	synctest.Wait()
-	require.Equal(m.t, m.base+uint64(m.committed), m.c.Replica.Status().Applied, "the member and the model must agree")
+	require.Equal(m.t, m.base+uint64(m.committed), m.c.Replica.Status().Commit, "the member and the model must agree")
 	m.check()
 }
 
@@ -194,7 +195,7 @@ func (m *model) apply(n int) {
 
 func (one *incarnation) apply(e logged) {
 	if r := e.LeaseRevoke; r != nil && r.ID == one.ID {
-		one.revoked, one.expired = true, e.Header.Username != byClient
+		one.revoked, one.expired, one.revokedAt = true, e.Header.Username != byClient, e.entry.GetIndex()
 	}
 	for _, c := range e.GetLeaseCheckpoint().GetCheckpoints() {
 		if c.ID == one.ID {
@@ -205,9 +206,11 @@ func (one *incarnation) apply(e logged) {
 
 // request returns a renewal that is sent now.
 func (m *model) request(id int64) request {
-	r := request{id: id, sent: m.time(), first: len(m.granted[id]), found: m.live(id) != nil}
-	if r.found {
-		r.first--
+	r := request{id: id, sent: m.time(), found: m.live(id)}
+	for _, one := range m.granted[id] {
+		if one.revoked && one.revokedAt <= m.c.View().Applied {
+			r.first++
+		}
 	}
 	return r
 }
@@ -249,7 +252,7 @@ func (m *model) check() {
 func (m *model) checkAnswer(a answered) {
 	candidates := m.granted[a.id][a.first:]
 	if a.ttl == 0 {
-		if a.found && !candidates[0].revoked {
+		if a.found != nil && !a.found.revoked {
 			m.t.Fatalf("at %v: lease %d exists, but its renewal from %v has a TTL of 0", m.time(), a.id, a.sent)
 		}
 		return

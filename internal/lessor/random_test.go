@@ -25,6 +25,7 @@ func TestLessor_KeepsRenewedLeasesUnderRandomFaults(t *testing.T) {
 				r := &randomRun{model: newModel(t), rng: rand.New(rand.NewPCG(seed, 0))}
 				for range 2 * time.Minute / interval {
 					r.disturb()
+					r.disturbApply()
 					r.changeLeases()
 					r.renew()
 				}
@@ -74,6 +75,16 @@ func (r *randomRun) disturb() {
 	r.step(r.paused <= 0 && r.c.Replica.Status().IsLeader) // a follower would campaign at a time that the seed does not fix
 }
 
+// disturbApply may begin or end a stall of the apply stage.
+func (r *randomRun) disturbApply() {
+	if r.stall.Load() == nil && r.oneIn(50) {
+		r.stallApply()
+	} else if r.oneIn(40) {
+		r.resumeApply()
+		r.check()
+	}
+}
+
 // changeLeases may revoke a lease, grant it, or do both.
 func (r *randomRun) changeLeases() {
 	id := r.rng.Int64N(randomIDs) + 1
@@ -110,6 +121,8 @@ func (r *randomRun) renew() {
 
 // finish ends the faults. All renewals must then be answered, and the Clock must have no state for them.
 func (r *randomRun) finish() {
+	r.resumeApply()
+	r.check()
 	if !r.c.Replica.Status().IsLeader {
 		r.elect()
 	}
@@ -128,6 +141,7 @@ func (r *randomRun) finish() {
 	require.Empty(r.t, r.refills())
 	require.Empty(r.t, r.c.Clock.mu.ended)
 	require.Empty(r.t, r.c.Clock.mu.decisions.last)
+	require.Empty(r.t, r.c.Clock.mu.decisions.lastRevocation)
 	require.NotZero(r.t, r.c.Clock.Counts().Renewed)
 }
 

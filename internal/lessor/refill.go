@@ -16,6 +16,8 @@ type refill struct {
 	keys  []refillKey
 	done  chan struct{} // closed when err is set
 	err   error
+	// committed is closed if the renewals need not wait until the entry is applied.
+	committed chan struct{}
 }
 
 // refillKey identifies the checkpoint that a renewal needs. mark is a result of lease.Keeper.Renew.
@@ -23,6 +25,21 @@ type refillKey struct {
 	term uint64
 	id   int64
 	mark uint32
+}
+
+// renewLocked renews a lease in the Keeper and sets the results in r. A committed refill counts as applied.
+func (c *Clock) renewLocked(r *Renewal, now time.Duration) {
+	k := c.mu.keeper
+	if r.TTL, r.outcome, r.mark = k.Renew(r.ID, now); r.outcome != lease.NeedsCheckpoint {
+		return
+	}
+	if f := c.mu.refills[refillKey{k.Term(), r.ID, r.mark}]; f != nil {
+		select {
+		case <-f.committed:
+			r.outcome = lease.Renewed
+		default:
+		}
+	}
 }
 
 // refillLocked returns the refills that renewals must wait for. It proposes one for the leases that have none.
@@ -44,7 +61,7 @@ func (l *Lessor) refillLocked(term uint64, all []Renewal) (refills []*refill, er
 	if len(keys) == 0 {
 		return refills, nil
 	}
-	f := &refill{clock: c, keys: keys, done: make(chan struct{})}
+	f := &refill{clock: c, keys: keys, done: make(chan struct{}), committed: make(chan struct{})}
 	if err := l.checkpointLocked(term, leases, f); err != nil {
 		return nil, err
 	}
@@ -57,8 +74,8 @@ func (l *Lessor) refillLocked(term uint64, all []Renewal) (refills []*refill, er
 // refreshInterval is shorter than the time from a renewal to the next checkpoint of any lease.
 const refreshInterval = time.Second
 
-// awaitRefills blocks until the refills are applied, or one has failed. Meanwhile it renews all leases in memory. Otherwise
-// they would get a lower checkpoint during a slow write, and their renewals would have to wait for a second one.
+// awaitRefills blocks until the refills are applied or committed, or one has failed. Meanwhile it renews all leases in memory.
+// Otherwise they would get a lower checkpoint during a slow write, and their renewals would have to wait for a second one.
 func (l *Lessor) awaitRefills(ctx context.Context, refills []*refill, all []Renewal) error {
 	refresh := time.NewTicker(refreshInterval)
 	defer refresh.Stop()
@@ -68,6 +85,8 @@ func (l *Lessor) awaitRefills(ctx context.Context, refills []*refill, all []Rene
 			if err := refills[0].err; err != nil {
 				return err
 			}
+			refills = refills[1:]
+		case <-refills[0].committed:
 			refills = refills[1:]
 		case <-refresh.C:
 			l.c.Clock.refresh(all)
@@ -85,6 +104,19 @@ func (c *Clock) refresh(all []Renewal) {
 	now := c.now()
 	for _, r := range all {
 		c.mu.keeper.Renew(r.ID, now)
+	}
+}
+
+// Committed implements replica.CommitCaller. An earlier entry may take seconds to apply, and clients would give up their
+// sessions meanwhile. The commit is enough, because each later leader applies the refill before it ends a lease.
+//
+// It is not enough if the expiry of an earlier lease with the same ID may precede the refill; see decisions.
+func (f *refill) Committed() {
+	c := f.clock
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !slices.ContainsFunc(f.keys, func(key refillKey) bool { return c.mu.decisions.revoking(key.id) }) {
+		close(f.committed)
 	}
 }
 

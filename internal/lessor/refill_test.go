@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -101,4 +102,46 @@ func TestRenewBatchHere_WaitsForOneSlowWrite(t *testing.T) {
 	m.confirm()
 	release()
 	require.Equal(t, []int64{10, 10}, <-results)
+}
+
+// behindLongApply returns a model with a stalled apply stage. The refill for a renewal of lease 1 is the only pending entry.
+func behindLongApply(t *testing.T) (*model, <-chan int64) {
+	m := newModel(t)
+	m.submitGrant(1, 6)
+	m.commit(1)
+	m.run(2 * time.Second)
+	m.stallApply()
+	m.commit(1)
+	return m, m.startRenewal(1)
+}
+
+// The stall lasts longer than the lease, and than the timeout of a proposal.
+func TestRefill_IsAnsweredAtItsCommitDuringALongApply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, ttl := behindLongApply(t)
+		m.step(true)
+		require.Empty(t, ttl, "the refill is not committed")
+		for range 10 {
+			m.commit(len(m.pending()))
+			m.step(true)
+			require.Len(t, ttl, 1)
+			require.EqualValues(t, 6, <-ttl)
+			require.NoError(t, m.renewAndCancel(1), "the next renewal needs no write")
+			m.run(3 * time.Second)
+			ttl = m.startRenewal(1)
+		}
+		m.resumeApply()
+		m.commit(len(m.pending()))
+		require.EqualValues(t, 6, <-ttl)
+	})
+}
+
+func TestRefill_IsNotCommittedByAnotherEntryAtItsIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, ttl := behindLongApply(t)
+		m.depose(0)
+		m.elect()
+		m.step(true)
+		require.Empty(t, ttl)
+	})
 }

@@ -62,7 +62,11 @@ func TestRegrant_RenewalWaitsForTheExpiryOfTheEarlierLease(t *testing.T) {
 		m.commit(2)
 		ttl := m.startRenewal(1)
 		require.Empty(t, ttl)
+		m.stallApply()
 		m.commit(len(m.pending()))
+		m.step(true)
+		require.Empty(t, ttl, "the commit of the refill is not enough")
+		m.resumeApply()
 		require.Zero(t, <-ttl)
 	})
 }

@@ -127,14 +127,13 @@ func (l *Lessor) renewInMemory(all []Renewal) bool {
 	c := l.c.Clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k := l.keeperLocked()
-	if k == nil {
+	if l.keeperLocked() == nil {
 		return false
 	}
 	now := c.now()
 	for i := range all {
 		r := &all[i]
-		if r.TTL, r.outcome, _ = k.Renew(r.ID, now); r.outcome != lease.Renewed {
+		if c.renewLocked(r, now); r.outcome != lease.Renewed {
 			return false
 		}
 	}
@@ -158,7 +157,7 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 	term, now, renewed, unconfirmed := k.Term(), c.now(), uint64(0), false
 	for i := range all {
 		r := &all[i]
-		r.TTL, r.outcome, r.mark = k.Renew(r.ID, now)
+		c.renewLocked(r, now)
 		switch r.outcome {
 		case lease.Renewed:
 			renewed++
@@ -192,7 +191,7 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 	for i := range all {
 		r := &all[i]
 		if counted := r.outcome == lease.Renewed; counted || r.outcome == lease.NeedsCheckpoint {
-			if r.TTL, r.outcome, r.mark = k.Renew(r.ID, now); r.outcome == lease.Renewed && !counted {
+			if c.renewLocked(r, now); r.outcome == lease.Renewed && !counted {
 				c.renewed.Add(1)
 			}
 		}

@@ -36,8 +36,9 @@ type leader struct {
 	onNow atomic.Pointer[func()]
 	mixed atomic.Bool // another member runs upstream's etcd
 	disk  sync.Mutex  // the log cannot be written while it is held
-	apply sync.Mutex  // the apply stage cannot finish a change of leases while it is held
 	cut   atomic.Bool // the followers answer nothing
+	// stall, if set, blocks the apply stage until it is closed.
+	stall atomic.Pointer[chan struct{}]
 	// onAppend, if set, receives each MsgApp, and the followers do not acknowledge it.
 	onAppend atomic.Pointer[func(*raftpb.Message)]
 	// onReply, if set, is called before the next reply of a follower is delivered.
@@ -65,19 +66,15 @@ func lead(t *testing.T, followers ...uint64) *leader {
 		return sync()
 	}
 	st, err := state.Open(state.Options{
-		Data: datadir.Options{FS: vfs.NewMem(), Path: "data", Log: "data/log", Begin: datadir.NewCluster(1, members), WAL: wal.Options{AroundSync: around}},
-		OnLeaseChanges: func(changes []lease.Change) {
-			clock.Applied(changes)
-			m.apply.Lock()
-			defer m.apply.Unlock()
-		},
+		Data:           datadir.Options{FS: vfs.NewMem(), Path: "data", Log: "data/log", Begin: datadir.NewCluster(1, members), WAL: wal.Options{AroundSync: around}},
+		OnLeaseChanges: clock.Applied,
 	})
 	require.NoError(t, err)
 	d := st.Data
 	node, err := raft.New(raft.Config{ID: 1, ElectionTicks: 10, HeartbeatTicks: 1, Entries: d.Recovered.Entries, HardState: d.Recovered.HardState})
 	require.NoError(t, err)
 	r := replica.New(replica.Config{
-		Node: node, Log: d.Log, State: st, OnAnswered: func() {}, Now: func() time.Duration { return 0 }, OnBecomeLeader: clock.OnBecomeLeader, RequestTicks: 70, RetryTicks: 5, FirstRead: 1,
+		Node: node, Log: d.Log, State: stallable{st, m}, OnAnswered: func() {}, Now: func() time.Duration { return 0 }, OnBecomeLeader: clock.OnBecomeLeader, RequestTicks: 70, RetryTicks: 5, FirstRead: 1,
 		Send: m.answer, Unbounded: func([]byte) bool { return len(followers) > 0 },
 	})
 	stop := make(chan struct{})
@@ -85,6 +82,7 @@ func lead(t *testing.T, followers ...uint64) *leader {
 	m.Lessor = New(Config{Clock: clock, Proposer: p, Replica: r, Heartbeat: interval, View: st.View, Mixed: m.mixed.Load, BatchConnections: connections(100), Stop: stop})
 	t.Cleanup(func() {
 		close(stop)
+		m.resumeApply()
 		require.NoError(t, r.Close())
 		require.NoError(t, st.Close())
 	})
@@ -95,6 +93,30 @@ func lead(t *testing.T, followers ...uint64) *leader {
 		return r.Status().Established
 	})
 	return m
+}
+
+// stallable is a state that waits for leader.stall.
+type stallable struct {
+	*state.State
+	m *leader
+}
+
+// Busy keeps the raft loop from applying entries itself during a stall.
+func (s stallable) Busy() bool { return s.m.stall.Load() != nil || s.State.Busy() }
+
+func (s stallable) Apply(entries []*raftpb.Entry, wanted func(uint64) bool, done func(uint64, any, error)) ([]*raftpb.ConfChange, *raftpb.ConfState, error) {
+	if stall := s.m.stall.Load(); stall != nil {
+		<-*stall
+	}
+	return s.State.Apply(entries, wanted, done)
+}
+
+func (m *leader) stallApply() { m.stall.Store(new(make(chan struct{}))) }
+
+func (m *leader) resumeApply() {
+	if stall := m.stall.Swap(nil); stall != nil {
+		close(*stall)
+	}
 }
 
 // answer replies to the leader's messages as its followers.
@@ -290,13 +312,13 @@ func TestRenew_ConfirmsTheLeadershipWithoutTheApplyStage(t *testing.T) {
 	m := lead(t, 2)
 	m.grant(1, 3600)
 	m.pass(2 * time.Second)
-	m.apply.Lock()
-	defer m.apply.Unlock()
+	m.stallApply()
+	commit := m.c.Replica.Status().Commit
 	require.NoError(t, m.c.Proposer.ProposeInTerm(m.c.Replica.Status().Term, &etcdserverpb.InternalRaftRequest{
 		Header: &etcdserverpb.RequestHeader{ID: m.c.Proposer.NewID()}, LeaseGrant: &etcdserverpb.LeaseGrantRequest{ID: 2, TTL: 3600},
 	}, dropped{}))
 	m.c.Replica.Kick()
-	m.wait(func() bool { return m.left(2) > 0 })
+	m.wait(func() bool { return m.c.Replica.Status().Commit > commit })
 
 	ttl, err := m.RenewHere(t.Context(), 1)
 	require.NoError(t, err)

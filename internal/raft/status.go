@@ -63,6 +63,12 @@ func (n *Node) Status() Status {
 // LastIndex returns the index of the last durable entry of the log.
 func (n *Node) LastIndex() uint64 { return n.log.last() }
 
+// NewestIndex returns the index of the last entry of the log, even if that entry is not durable yet.
+func (n *Node) NewestIndex() uint64 {
+	n.collect()
+	return n.given
+}
+
 // AppliedTerm returns the term of the last applied entry.
 func (n *Node) AppliedTerm() uint64 { return n.appliedTerm }
 

@@ -38,6 +38,7 @@ type Core struct {
 	relayed   relayed
 	forwarded forwarded
 	changes   []forwardedChange
+	awaited   []awaitedCommit
 	offerAt   bool // held and relayed may be proposed again
 	away      away
 	pause     pause
@@ -288,6 +289,7 @@ func (r *Core) tick() error {
 	r.offerAt = true
 	r.c.Node.Tick()
 	r.ticks.Store(r.now)
+	r.reportCommits()
 	r.expireOrphans()
 	r.reads.tick(r.now)
 	r.expire(r.in.elapsed, r.timedOut)

@@ -34,7 +34,7 @@ const maxGap = 5000
 // ProposeInTerm does the same as Propose for a decision of the leader of a term, such as the
 // revocation of a lease. If this member does not lead in that term any more, the answer is
 // errs.ProposalDropped, and the proposal was never logged. Raft itself would forward it to the
-// next leader. The limit maxGap does not apply, because such proposals shrink the state.
+// next leader. The limit maxGap does not apply, because such proposals shrink the state. c may be a CommitCaller.
 func (r *Core) ProposeInTerm(term, id uint64, data []byte, c Caller) error {
 	return r.enqueue(proposal{id: id, data: data, caller: c, term: term})
 }
