@@ -134,7 +134,7 @@ func (m *Member) newService(answers *service.Answers) *service.Service {
 		MemberID:        d.Identity.MemberID,
 		FirstID:         proposer.FirstRequestID(d.Identity.MemberID),
 		MaxRequestBytes: int(c.MaxRequestBytes),
-		FreeMemory:      m.freeMemory,
+		Memory:          m.memory,
 		LimitCPU:        m.limitCPU,
 		MaxTxnOps:       int(c.MaxTxnOps),
 		Quota:           c.quota(),

@@ -65,7 +65,7 @@ func (m *Member) routineLook() {
 	t := time.NewTicker(lookInterval)
 	defer t.Stop()
 	var rewritten, overQuota uint64
-	wasLow := false
+	wasLow, flushed := false, false
 	for looks := 0; ; looks++ {
 		select {
 		case <-t.C:
@@ -84,6 +84,9 @@ func (m *Member) routineLook() {
 				m.rewrite(&rewritten, t.C)
 				s.Reclaim()
 			}
+			if looks%flushLooks == 0 {
+				flushed = m.flushAtLowMemory(flushed)
+			}
 			low := m.space.Low()
 			if wasLow && !low {
 				m.state.Data.Store().Reclaim()
@@ -98,6 +101,22 @@ func (m *Member) routineLook() {
 			return
 		}
 	}
+}
+
+// flushAtLowMemory flushes the store once each time that the member begins to refuse writes for lack of memory. Otherwise a
+// start after a crash would need more memory, to replay the log. flushed is the result of the previous call.
+func (m *Member) flushAtLowMemory(flushed bool) bool {
+	if m.memory == nil || m.memory.Trouble() == "" {
+		return false
+	}
+	s := m.state.Data.Store()
+	if flushed || s.MayStall() {
+		return flushed
+	}
+	if err := s.StartFlush(); err != nil && !errors.Is(err, store.ErrReplaced) {
+		m.fail(err)
+	}
+	return true
 }
 
 // rewrite compacts the store if it is small, the disk has room for a copy, and there was a flush

@@ -6,6 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"etcd.alt/internal/service"
 )
 
 // environment has the dependencies of a member that no setting changes. Start uses
@@ -24,8 +26,8 @@ type environment struct {
 	sending func(send func([]*raftpb.Message)) func([]*raftpb.Message)
 	// shortOfMemory is replica.Config.ShortOfMemory. It is nil for an embedded member.
 	shortOfMemory func() (usable int64, short bool)
-	// freeMemory is service.Config.FreeMemory. It is nil for an embedded member.
-	freeMemory func() int64
+	// memory is service.Config.Memory. It is nil for an embedded member.
+	memory service.Memory
 	// govern is processors.Governor.Rest. It is nil for an embedded member.
 	govern func()
 }

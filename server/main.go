@@ -86,12 +86,13 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	limiter := memory.StartLimiter(logger)
 	defer limiter.Stop()
 	env := defaultEnvironment()
-	env.shortOfMemory, env.freeMemory = limiter.Short, limiter.Free
+	env.shortOfMemory, env.memory = limiter.Short, limiter
 	env.govern = processors.NewGovernor().Rest
 	m, err := startIn(ctx, env, c, logger)
 	if err != nil {
 		return startFailure(ctx, err, logger)
 	}
+	limiter.SetReserve(m.service.MemoryReserve)
 	defer processors.AddSpare()() // after Start, which sizes its pools by GOMAXPROCS
 	NotifyReady(environ, logger)
 	following, unfollow := context.WithCancel(ctx)

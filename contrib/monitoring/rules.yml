@@ -175,6 +175,15 @@ groups:
           description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} accepts writes again when there is free space.'
           action: 'Free space on the disk, or enlarge it. The member accepts writes again by itself.'
 
+      - alert: etcdMemoryLow
+        expr: etcd_server_memory_low{job=~".*etcd.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: An etcd member refuses writes, because its memory is nearly full.
+          description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} accepts writes again when there is free memory.'
+          action: 'Compact the history, or raise the memory limit (docs/memory.md#when-the-memory-is-used-up).'
+
       - alert: etcdArchiveWithoutBase
         expr: etcd_archive_failed_bases{job=~".*etcd.*"} > 0
         for: 15m

@@ -355,6 +355,22 @@ tests:
               description: 'Cluster etcd: a accepts writes again when there is free space.'
               action: 'Free space on the disk, or enlarge it. The member accepts writes again by itself.'
 
+  - name: the memory of a is nearly full; that of b was for a moment
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_memory_low{job="etcd", instance="a"}', values: '0x9 1x50'}
+      - {series: 'etcd_server_memory_low{job="etcd", instance="b"}', values: '0x9 1 0x50'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: etcdMemoryLow, exp_alerts: []}
+      - eval_time: 11m
+        alertname: etcdMemoryLow
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a}
+            exp_annotations:
+              summary: An etcd member refuses writes, because its memory is nearly full.
+              description: 'Cluster etcd: a accepts writes again when there is free memory.'
+              action: 'Compact the history, or raise the memory limit (docs/memory.md#when-the-memory-is-used-up).'
+
   - name: the archive of a stands still, that of b is written, that of c lags, d has none
     interval: 1m
     input_series:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -23,14 +24,15 @@ const (
 	warnInterval   = 10 * time.Minute
 )
 
-// Limiter adjusts the memory limit of Go's runtime. That limit belongs to the process, so only a program that owns its
-// process may start a Limiter.
+// Limiter adjusts the memory limit of Go's runtime, and reports whether data may grow. That limit belongs to the process, so only
+// a program that owns its process may start a Limiter.
 type Limiter struct {
 	system system
 	logger *zap.Logger
 	stop   func()
 	short  atomic.Int64 // the usable bytes while they are scarce, or 0
 	free   atomic.Int64
+	gate   gate
 
 	usable       int64
 	read, warned time.Time
@@ -41,12 +43,13 @@ type system struct {
 	usable   func() int64
 	usage    func() usage
 	setLimit func(bytes int64) (previous int64)
+	collect  func()
 }
 
 // StartLimiter sets the limit, and starts a goroutine that adjusts it until Stop. If the variable GOMEMLIMIT is set, the
 // Limiter leaves the limit alone, and only reports a shortage. With the value off, it does nothing.
 func StartLimiter(logger *zap.Logger) *Limiter {
-	s := system{usable: Usable, usage: readUsage, setLimit: debug.SetMemoryLimit}
+	s := system{usable: Usable, usage: readUsage, setLimit: debug.SetMemoryLimit, collect: runtime.GC}
 	if os.Getenv("GOMEMLIMIT") != "" {
 		s.setLimit = func(int64) int64 { return 0 }
 	}
@@ -83,8 +86,8 @@ func startLimiter(s system, logger *zap.Logger) *Limiter {
 // Stop waits for the goroutine, and restores the original limit.
 func (l *Limiter) Stop() { l.stop() }
 
-// Short reports whether the live data leaves too little room for garbage. If so, it also returns the
-// usable memory in bytes. It may be called from any goroutine, and does not block.
+// Short reports whether the live data leaves too little room for garbage, or Admit is about to refuse. If so, it also
+// returns the usable memory in bytes. It may be called from any goroutine, and does not block.
 func (l *Limiter) Short() (usable int64, short bool) {
 	usable = l.short.Load()
 	return usable, usable > 0
@@ -102,10 +105,11 @@ func (l *Limiter) adjust() time.Duration {
 	if l.usable == 0 {
 		return usableInterval
 	}
+	l.confirmShortage()
 	u := l.system.usage()
 	l.system.setLimit(u.limit(l.usable))
-	l.free.Store(u.ceiling(l.usable) - u.overhead - u.live)
-	if u.needed() > u.ceiling(l.usable) {
+	l.free.Store(u.free(l.usable))
+	if u.needed() > u.ceiling(l.usable) || l.gate.closing() {
 		l.short.Store(l.usable)
 	} else {
 		l.short.Store(0)
@@ -114,7 +118,7 @@ func (l *Limiter) adjust() time.Duration {
 	if spare == 0 {
 		l.warn(u)
 	}
-	if spare < nearBytes {
+	if reserved := l.adjustGate(u); spare-reserved < nearBytes {
 		return shortInterval
 	}
 	return longInterval

@@ -44,6 +44,9 @@ func (u usage) ceiling(usable int64) int64 {
 	return usable - usable/reservedShare - reservedBytes - u.outside
 }
 
+// free returns the bytes by which the live heap can grow at most.
+func (u usage) free(usable int64) int64 { return u.ceiling(usable) - u.overhead - u.live }
+
 // room is like ceiling, but leaves a share to the page cache.
 func (u usage) room(usable int64) int64 { return u.ceiling(usable) - usable/cacheShare }
 

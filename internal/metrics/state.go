@@ -40,6 +40,7 @@ var plain = []struct {
 	{gauge("etcd_debugging_mvcc_keys_total", "Live keys."), prometheus.GaugeValue, func(g *service.Gauges) float64 { return float64(g.Keys) }},
 	{gauge("etcd_server_quota_backend_bytes", "Limit of the bytes in use; +Inf for none."), prometheus.GaugeValue, quota},
 	{gauge("etcd_server_disk_space_low", "1 while this member refuses writes because its disk is nearly full."), prometheus.GaugeValue, func(g *service.Gauges) float64 { return truth(g.LowSpace) }},
+	{gauge("etcd_server_memory_low", "1 while this member refuses writes because its memory is nearly full."), prometheus.GaugeValue, func(g *service.Gauges) float64 { return truth(g.LowMemory) }},
 	{gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of all records that are not compacted, before compression."), prometheus.GaugeValue, func(g *service.Gauges) float64 { return float64(g.InUse) }},
 }
 

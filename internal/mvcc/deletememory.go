@@ -26,3 +26,8 @@ func (v *View) DeleteMemory(key, end []byte, most int64) (n int64) {
 func (v *View) MostDeleteMemory() int64 {
 	return (deletedKeyBytes+deletedLeaseBytes)*int64(v.Keys()) + deletedKeyCopies*v.InUse
 }
+
+// RevokeMemory is like View.DeleteMemory, for the end of a lease with some keys of nameBytes each.
+func RevokeMemory(keys, nameBytes int) int64 {
+	return int64(keys) * (deletedKeyBytes + deletedKeyCopies*int64(nameBytes))
+}

@@ -53,21 +53,21 @@ func (s *Service) alarms(revision int64, list []member.Alarm) *etcdserverpb.Alar
 	return res
 }
 
-// hasRoom reports whether quota and disk have room for a request of this cost. If not, the caller
+// hasRoom reports whether quota, disk and memory have room for a request of this cost. If not, the caller
 // refuses the request without proposing it. A request without cost always has room, because it may
 // free space.
 //
-// If the quota is exceeded, hasRoom raises the alarm NOSPACE. If the disk is low on space, it
+// If the quota is exceeded, hasRoom raises the alarm NOSPACE. If disk space or memory is low, it
 // raises no alarm: only this member is affected, and writes resume as soon as there is space.
 //
 // copied is the number of bytes that the request copies from stored values. They count against the
-// disk space, but not against the quota.
-func (s *Service) hasRoom(cost, copied int64) bool {
+// disk space, but not against the quota. kept is the number of bytes that stay in memory.
+func (s *Service) hasRoom(cost, copied, kept int64) bool {
 	if s.c.Quota.Exceeded(s.c.Machine.View().Keys.InUse, cost) {
 		s.raiseNoSpace(cost)
 		return false
 	}
-	return cost == 0 || s.c.Space.Admit(cost+copied)
+	return cost == 0 || s.c.Memory.Admit(kept) && s.c.Space.Admit(cost+copied)
 }
 
 // refuse fails a write with err. If that is errs.NoSpace while the alarm is being raised, the answer waits for the alarm.

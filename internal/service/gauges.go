@@ -30,6 +30,7 @@ type Gauges struct {
 	InUse, Quota        int64  // bytes of records that are not compacted, and their limit; a quota of 0 means none
 	Alarms              []member.Alarm
 	LowSpace            bool   // writes are refused because the disk is nearly full
+	LowMemory           bool   // the same for the memory
 	DiskBytes           uint64 // the size of the store's files
 }
 
@@ -49,6 +50,7 @@ func (s *Service) Gauges() Gauges {
 		Quota:          int64(s.c.Quota),
 		Alarms:         view.Members.Alarms,
 		LowSpace:       s.c.Space.Low(),
+		LowMemory:      s.c.Memory.Trouble() != "",
 	}
 	if s.c.Audit != nil {
 		g.AuditDropped = s.c.Audit.Dropped()

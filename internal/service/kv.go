@@ -79,7 +79,7 @@ func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, ad
 		return
 	}
 	copied := machine.CopiedByPut(s.c.Machine.View().Keys, r)
-	if err == nil && !s.hasRoom(machine.CostOfPut(r), copied) {
+	if err == nil && !s.hasRoom(machine.CostOfPut(r), copied, memoryOfPut(r)) {
 		err = errs.NoSpace
 	}
 	if err != nil {
@@ -243,7 +243,7 @@ func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload [
 		return
 	}
 	copied := machine.CopiedByTxn(s.c.Machine.View().Keys, r)
-	if err == nil && !s.hasRoom(machine.CostOfTxn(r), copied) {
+	if err == nil && !s.hasRoom(machine.CostOfTxn(r), copied, memoryOfTxn(r)) {
 		err = errs.NoSpace
 	}
 	if err != nil {

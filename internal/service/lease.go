@@ -36,7 +36,7 @@ var errOrphans = status.Error(codes.FailedPrecondition, "etcdserver: keys of a m
 
 // beginGrant checks and proposes a grant. caughtUp is as for beginPut.
 func (s *Service) beginGrant(c *rpc.Call, id, ttl int64, caughtUp bool) {
-	if !s.hasRoom(machine.CostOfGrant, 0) {
+	if !s.hasRoom(machine.CostOfGrant, 0, itemMemory) {
 		s.refuse(c, errs.NoSpace)
 		return
 	}

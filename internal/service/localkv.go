@@ -121,7 +121,7 @@ func (k localKV) apply(ctx context.Context, r *etcdserverpb.TxnRequest) (*machin
 			caughtUp = true
 			continue
 		}
-		if err == nil && !k.s.hasRoom(machine.CostOfTxn(r), 0) {
+		if err == nil && !k.s.hasRoom(machine.CostOfTxn(r), 0, memoryOfTxn(r)) {
 			err = errs.NoSpace
 		}
 		if err != nil {

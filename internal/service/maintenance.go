@@ -39,8 +39,10 @@ func (s *Service) status(c *rpc.Call) {
 	if raft.Leader == 0 {
 		res.Errors = append(res.Errors, errs.NoLeader.Error())
 	}
-	if trouble := s.c.Space.Trouble(); trouble != "" {
-		res.Errors = append(res.Errors, trouble)
+	for _, trouble := range []string{s.c.Space.Trouble(), s.c.Memory.Trouble()} {
+		if trouble != "" {
+			res.Errors = append(res.Errors, trouble)
+		}
 	}
 	c.Reply(res)
 }

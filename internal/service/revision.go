@@ -1,8 +1,6 @@
 package service
 
 import (
-	"math"
-
 	"go.uber.org/zap"
 
 	"etcd.alt/api/etcdserverpb"
@@ -23,12 +21,7 @@ const smallDelete = 256 << 10
 
 // freeMemory returns the memory that the deletes of one request may take. If they took more, the kernel would kill all
 // members with the same limit, and again at each replay of the log.
-func (s *Service) freeMemory() int64 {
-	if s.c.FreeMemory == nil {
-		return math.MaxInt64
-	}
-	return max(s.c.FreeMemory(), leastFreeMemory)
-}
+func (s *Service) freeMemory() int64 { return max(s.c.Memory.Free(), leastFreeMemory) }
 
 // mayOverflow reports whether a write may exceed MaxRevisionBytes or the free memory, so that a worker must measure it. copied is the size
 // of the values that it copies. If the store is large enough for an overflow, fits estimates the deleted names.

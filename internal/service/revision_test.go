@@ -2,7 +2,6 @@ package service
 
 import (
 	"bytes"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -58,8 +57,8 @@ func TestRevision_TooLargeIsRefused(t *testing.T) {
 
 // The delete of each key takes 3 MB.
 func TestDelete_IsRefusedAboveTheFreeMemory(t *testing.T) {
-	var free atomic.Int64
-	f := newForgetfulWith(t, func(c *Config) { c.FreeMemory = free.Load })
+	var m measuredMemory
+	f := newForgetfulWith(t, func(c *Config) { c.Memory = &m })
 	for i := range byte(12) {
 		put := &pb.PutRequest{Key: bytes.Repeat([]byte{'a' + i}, 600_000)}
 		require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", put, &pb.PutResponse{}))
@@ -74,9 +73,9 @@ func TestDelete_IsRefusedAboveTheFreeMemory(t *testing.T) {
 	require.ErrorContains(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Txn", txn, &pb.TxnResponse{}), "request is too large")
 	require.ErrorContains(t, remove("g"), "request is too large")
 	require.NoError(t, remove("f"), "five keys need no free memory")
-	free.Store(21e6)
+	m.free.Store(21e6)
 	require.ErrorContains(t, remove("z"), "request is too large")
-	free.Store(22e6)
+	m.free.Store(22e6)
 	require.NoError(t, remove("z"))
 	require.Zero(t, f.service.c.Machine.View().Keys.Keys())
 }

@@ -49,8 +49,8 @@ type Config struct {
 	// MaxRevisionBytes limits the names that a request deletes by ranges, plus the values that it copies.
 	// 0 means maxRevisionBytes.
 	MaxRevisionBytes int64
-	// FreeMemory, if set, returns the bytes that the process can still take. Deletes that need more are refused. It must not block.
-	FreeMemory func() int64
+	// Memory, if set, refuses large deletes and growing writes for which the process has no memory.
+	Memory Memory
 	// LimitCPU, if set, is called between the steps of a hash of the store, from several goroutines. It may sleep.
 	LimitCPU func()
 	// Version is the version of the server, StorageVersion that of its data.
@@ -143,6 +143,9 @@ type Service struct {
 
 // New returns a Service that is ready to serve.
 func New(c Config) *Service {
+	if c.Memory == nil {
+		c.Memory = unlimitedMemory{}
+	}
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}
