@@ -60,12 +60,14 @@ const quotaLooks = 8
 const retryLooks = int(time.Minute / lookInterval)
 
 // routineLook measures the free disk space. While space is low, it flushes the store regularly:
-// only after a flush can compactions free space and old log segments be deleted. It also checks the quota after writes beyond it.
+// only after a flush can compactions free space and old log segments be deleted. It also checks the quota after writes beyond it,
+// and runs an idleFlush.
 func (m *Member) routineLook() {
 	t := time.NewTicker(lookInterval)
 	defer t.Stop()
 	var rewritten, overQuota uint64
-	wasLow, flushed := false, false
+	var idle idleFlush
+	wasLow := false
 	for looks := 0; ; looks++ {
 		select {
 		case <-t.C:
@@ -78,14 +80,14 @@ func (m *Member) routineLook() {
 				m.service.RetryQuota()
 			}
 			if s := m.state.Data.Store(); m.space.Low() && looks%flushLooks == 0 && !s.MayStall() {
-				if err := s.StartFlush(); err != nil && !errors.Is(err, store.ErrReplaced) {
-					m.fail(err)
-				}
+				m.startFlush(s)
 				m.rewrite(&rewritten, t.C)
 				s.Reclaim()
 			}
-			if looks%flushLooks == 0 {
-				flushed = m.flushAtLowMemory(flushed)
+			if m.memory != nil && looks%flushLooks == 0 {
+				if s := m.state.Data.Store(); idle.due(m.state.View().Keys.InUse, m.memory.Free()) && !s.MayStall() {
+					m.startFlush(s)
+				}
 			}
 			low := m.space.Low()
 			if wasLow && !low {
@@ -103,20 +105,11 @@ func (m *Member) routineLook() {
 	}
 }
 
-// flushAtLowMemory flushes the store once each time that the member begins to refuse writes for lack of memory. Otherwise a
-// start after a crash would need more memory, to replay the log. flushed is the result of the previous call.
-func (m *Member) flushAtLowMemory(flushed bool) bool {
-	if m.memory == nil || m.memory.Trouble() == "" {
-		return false
-	}
-	s := m.state.Data.Store()
-	if flushed || s.MayStall() {
-		return flushed
-	}
+// startFlush starts a flush of the store. An error stops the member.
+func (m *Member) startFlush(s *store.Store) {
 	if err := s.StartFlush(); err != nil && !errors.Is(err, store.ErrReplaced) {
 		m.fail(err)
 	}
-	return true
 }
 
 // rewrite compacts the store if it is small, the disk has room for a copy, and there was a flush

@@ -40,9 +40,9 @@ func TestMemory_LowRefusesOnlyGrowth(t *testing.T) {
 	}
 	granted, err := call[pb.LeaseGrantResponse](t, conn, "Lease/LeaseGrant", &pb.LeaseGrantRequest{TTL: 600})
 	require.NoError(t, err)
-	require.NoError(t, put(t, conn, "a", 1))
-
 	flushes := m.state.Data.Store().Flushes()
+	require.NoError(t, put(t, conn, "a", idleFlushBytes))
+
 	memory.low.Store(true)
 	require.ErrorContains(t, put(t, conn, "a", 1), noSpace)
 	_, err = call[pb.LeaseGrantResponse](t, conn, "Lease/LeaseGrant", &pb.LeaseGrantRequest{TTL: 600})

@@ -182,7 +182,7 @@ groups:
         annotations:
           summary: An etcd member refuses writes, because its memory is nearly full.
           description: 'Cluster {{ $labels.job }}: {{ $labels.instance }} accepts writes again when there is free memory.'
-          action: 'Compact the history, or raise the memory limit (docs/memory.md#when-the-memory-is-used-up).'
+          action: 'Raise the memory limit, or free memory (docs/memory.md#when-the-memory-is-used-up).'
 
       - alert: etcdArchiveWithoutBase
         expr: etcd_archive_failed_bases{job=~".*etcd.*"} > 0

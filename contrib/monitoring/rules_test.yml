@@ -369,7 +369,7 @@ tests:
             exp_annotations:
               summary: An etcd member refuses writes, because its memory is nearly full.
               description: 'Cluster etcd: a accepts writes again when there is free memory.'
-              action: 'Compact the history, or raise the memory limit (docs/memory.md#when-the-memory-is-used-up).'
+              action: 'Raise the memory limit, or free memory (docs/memory.md#when-the-memory-is-used-up).'
 
   - name: the archive of a stands still, that of b is written, that of c lags, d has none
     interval: 1m

@@ -31,7 +31,7 @@ type Reserve struct {
 type gate struct {
 	reserve  atomic.Pointer[func() Reserve]
 	shortage atomic.Pointer[shortage] // nil if there is none
-	grown    atomic.Int64             // the admitted bytes since the shortage began
+	grown    atomic.Int64             // the requested bytes since the shortage began
 
 	// These fields belong to the goroutine of the Limiter.
 	logged    bool
@@ -105,7 +105,7 @@ func (l *Limiter) adjustGate(u usage) (reserved int64) {
 	}
 	trouble := l.Trouble()
 	if trouble != "" && !g.logged {
-		l.logger.Warn("memory low: refusing writes; compact the history or raise the memory limit", zap.String("reason", trouble), zap.Int64("memory-limit-bytes", l.usable))
+		l.logger.Warn("memory low: refusing writes until memory is freed", zap.String("reason", trouble), zap.Int64("memory-limit-bytes", l.usable))
 	} else if trouble == "" && g.logged {
 		l.logger.Info("memory is free again: accepting writes", zap.Int64("free-bytes", s.free))
 	}

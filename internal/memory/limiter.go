@@ -47,7 +47,7 @@ type system struct {
 }
 
 // StartLimiter sets the limit, and starts a goroutine that adjusts it until Stop. If the variable GOMEMLIMIT is set, the
-// Limiter leaves the limit alone, and only reports a shortage. With the value off, it does nothing.
+// Limiter leaves the limit alone, but does its other work. With the value off, it does nothing.
 func StartLimiter(logger *zap.Logger) *Limiter {
 	s := system{usable: Usable, usage: readUsage, setLimit: debug.SetMemoryLimit, collect: runtime.GC}
 	if os.Getenv("GOMEMLIMIT") != "" {
