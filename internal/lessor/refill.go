@@ -20,6 +20,15 @@ type refill struct {
 	committed chan struct{}
 }
 
+func (f *refill) isCommitted() bool {
+	select {
+	case <-f.committed:
+		return true
+	default:
+		return false
+	}
+}
+
 // refillKey identifies the checkpoint that a renewal needs. mark is a result of lease.Keeper.Renew.
 type refillKey struct {
 	term uint64
@@ -33,12 +42,8 @@ func (c *Clock) renewLocked(r *Renewal, now time.Duration) {
 	if r.TTL, r.outcome, r.mark = k.Renew(r.ID, now); r.outcome != lease.NeedsCheckpoint {
 		return
 	}
-	if f := c.mu.refills[refillKey{k.Term(), r.ID, r.mark}]; f != nil {
-		select {
-		case <-f.committed:
-			r.outcome = lease.Renewed
-		default:
-		}
+	if f := c.mu.refills[refillKey{k.Term(), r.ID, r.mark}]; f != nil && f.isCommitted() {
+		r.outcome = lease.Renewed
 	}
 }
 
@@ -82,7 +87,7 @@ func (l *Lessor) awaitRefills(ctx context.Context, refills []*refill, all []Rene
 	for len(refills) > 0 {
 		select {
 		case <-refills[0].done:
-			if err := refills[0].err; err != nil {
+			if err := refills[0].err; err != nil && !refills[0].isCommitted() {
 				return err
 			}
 			refills = refills[1:]

@@ -2,6 +2,7 @@ package lessor
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -144,4 +145,12 @@ func TestRefill_IsNotCommittedByAnotherEntryAtItsIndex(t *testing.T) {
 		m.step(true)
 		require.Empty(t, ttl)
 	})
+}
+
+// A select picks either of the two closed channels.
+func TestAwaitRefills_IgnoresATimeoutAfterTheCommit(t *testing.T) {
+	closed := make(chan struct{})
+	close(closed)
+	refills := slices.Repeat([]*refill{{done: closed, committed: closed, err: context.DeadlineExceeded}}, 50)
+	require.NoError(t, lead(t).awaitRefills(t.Context(), refills, nil))
 }
