@@ -9,35 +9,87 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/client"
+	"etcd.alt/test/member"
 )
 
-// The keys take 130 MB, so the heap cannot double. A copy of the key for each version does not fit either, and
-// neither does a delete of all keys.
-func TestMember_RunsAndRestartsWithinItsLimit(t *testing.T) {
-	const keys, keyBytes, versions, perTxn = 65_000, 2000, 2, 100
+const keyBytes, perTxn = 2000, 100
+
+// limited is a member with a memory limit, and its client.
+type limited struct {
+	*client.Client
+	ctx    context.Context
+	group  group
+	member *member.Member
+}
+
+func startLimited(t *testing.T, limit string) limited {
 	g := newGroup(t, "memory")
-	g.set("memory.limit_in_bytes", "352M")
+	g.set("memory.limit_in_bytes", limit)
 	g.set("memory.swappiness", "0")
 	m := g.member()
 	m.Start()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
+	t.Cleanup(cancel)
 	c, err := client.New(ctx, client.Config{Endpoints: []string{m.Address()}})
 	require.NoError(t, err)
-	defer c.Close()
-	for first := 0; first < keys*versions; first += perTxn {
+	t.Cleanup(func() { c.Close() })
+	return limited{c, ctx, g, m}
+}
+
+// fill puts keys until the first error, and returns the number that it has put.
+func (l limited) fill(keys int, options ...client.OpOption) (n int, err error) {
+	for ; n < keys; n += perTxn {
 		var puts []client.Op
 		for i := range perTxn {
-			puts = append(puts, client.OpPut(fmt.Sprintf("%0*d", keyBytes, (first+i)%keys), ""))
+			puts = append(puts, client.OpPut(fmt.Sprintf("%0*d", keyBytes, n+i), "", options...))
 		}
-		_, err := c.Txn().Then(puts...).Commit(ctx)
-		require.NoError(t, err, "after %d puts", first)
+		if _, err := l.Txn().Then(puts...).Commit(l.ctx); err != nil {
+			return n, err
+		}
 	}
-	_, err = c.Delete(ctx, "0", client.WithPrefix())
-	require.ErrorContains(t, err, "request is too large")
-	m.Kill()
-	m.Start()
-	got, err := c.Get(ctx, "0", client.WithPrefix(), client.WithCountOnly())
+	return n, nil
+}
+
+// restart kills the member, starts it with a limit, and returns the number of its keys.
+func (l limited) restart(t *testing.T, limit string) int {
+	l.member.Kill()
+	l.group.set("memory.limit_in_bytes", limit)
+	l.member.Start()
+	got, err := l.Get(l.ctx, "0", client.WithPrefix(), client.WithCountOnly())
 	require.NoError(t, err)
-	require.EqualValues(t, keys, got.Count)
+	return int(got.Count)
+}
+
+// The keys take 130 MB, and the heap cannot double. A delete of all keys does not fit either. The restart has no room for
+// a copy of the key for each version; with its limit, the puts would be refused.
+func TestMember_RunsAndRestartsWithinItsLimit(t *testing.T) {
+	const keys, versions = 65_000, 2
+	l := startLimited(t, "464M")
+	for range versions {
+		n, err := l.fill(keys)
+		require.NoError(t, err, "after %d puts", n)
+	}
+	_, err := l.Delete(l.ctx, "0", client.WithPrefix())
+	require.ErrorContains(t, err, "request is too large")
+	require.Equal(t, keys, l.restart(t, "352M"))
+}
+
+func TestMember_RefusesKeysThatDoNotFit(t *testing.T) {
+	l := startLimited(t, "352M")
+	n, err := l.fill(200_000)
+	require.ErrorContains(t, err, "database space exceeded")
+	require.Greater(t, n, 30_000)
+	require.Equal(t, n, l.restart(t, "352M"))
+}
+
+func TestMember_KeepsMemoryForTheEndOfALease(t *testing.T) {
+	l := startLimited(t, "352M")
+	granted, err := l.Grant(l.ctx, 600)
+	require.NoError(t, err)
+	id := client.LeaseID(granted.ID)
+	_, err = l.fill(200_000, client.WithLease(id))
+	require.ErrorContains(t, err, "database space exceeded")
+	_, err = l.Revoke(l.ctx, id)
+	require.NoError(t, err)
+	require.Zero(t, l.restart(t, "352M"))
 }
