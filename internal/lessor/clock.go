@@ -48,7 +48,7 @@ func NewClock(electionTimeout time.Duration, now func() time.Duration) *Clock {
 	c.pace, c.promoted = lease.Pace{Extension: electionTimeout}, sync.NewCond(&c.mu)
 	c.mu.keeper = lease.NewKeeper(c.pace)
 	c.mu.ended, c.mu.refills = map[int64]chan struct{}{}, map[refillKey]*refill{}
-	c.mu.decisions.last, c.mu.decisions.lastRevocation = map[int64]uint64{}, map[int64]uint64{}
+	c.mu.decisions.last, c.mu.decisions.lastExpiry = map[int64]uint64{}, map[int64]uint64{}
 	return c
 }
 

@@ -16,10 +16,10 @@ import (
 // Decisions are numbered in the order of the log. One that has timed out stays pending until a later one is applied.
 // Clock.mu guards count and the maps.
 type decisions struct {
-	count          uint64
-	last           map[int64]uint64 // the number of the last decision, by lease ID
-	lastRevocation map[int64]uint64 // the same for revocations only
-	applied        atomic.Uint64    // no decision up to this number is pending
+	count      uint64
+	last       map[int64]uint64 // the number of the last decision, by lease ID
+	lastExpiry map[int64]uint64 // the same for expiries only
+	applied    atomic.Uint64    // no decision up to this number is pending
 }
 
 // add records a decision about leases. The caller proposes it before it releases Clock.mu.
@@ -31,25 +31,25 @@ func (d *decisions) add(leases ...lease.Lease) decision {
 	return decision{d, d.count}
 }
 
-// addRevocation is like add, for the revocation of a lease.
-func (d *decisions) addRevocation(id int64) decision {
+// addExpiry is like add, for the revocation of an expired lease.
+func (d *decisions) addExpiry(id int64) decision {
 	added := d.add(lease.Lease{ID: id})
-	d.lastRevocation[id] = added.number
+	d.lastExpiry[id] = added.number
 	return added
 }
 
 // pending reports whether a decision about a lease ID may still be applied.
 func (d *decisions) pending(id int64) bool { return d.last[id] > d.applied.Load() }
 
-// revoking reports whether a revocation of a lease ID may still be applied.
-func (d *decisions) revoking(id int64) bool { return d.lastRevocation[id] > d.applied.Load() }
+// expiring reports whether an expiry of a lease ID may still be applied. Revocations by clients do not count.
+func (d *decisions) expiring(id int64) bool { return d.lastExpiry[id] > d.applied.Load() }
 
 // prune deletes the IDs without a pending decision.
 func (d *decisions) prune() {
 	applied := d.applied.Load()
 	isApplied := func(_ int64, number uint64) bool { return number <= applied }
 	maps.DeleteFunc(d.last, isApplied)
-	maps.DeleteFunc(d.lastRevocation, isApplied)
+	maps.DeleteFunc(d.lastExpiry, isApplied)
 }
 
 // decision receives the result of a proposal.

@@ -163,7 +163,7 @@ func (l *Lessor) revokeLocked(k *lease.Keeper, ids []int64) {
 		err := l.c.Proposer.ProposeInTerm(k.Term(), &etcdserverpb.InternalRaftRequest{
 			Header:      l.ownHeader(),
 			LeaseRevoke: &etcdserverpb.LeaseRevokeRequest{ID: id},
-		}, &expired{c, id, left, c.mu.decisions.addRevocation(id)})
+		}, &expired{c, id, left, c.mu.decisions.addExpiry(id)})
 		if err != nil { // the others would be refused, too
 			for _, id := range ids[i:] {
 				k.Retry(id, c.now())

@@ -141,7 +141,7 @@ func (r *randomRun) finish() {
 	require.Empty(r.t, r.refills())
 	require.Empty(r.t, r.c.Clock.mu.ended)
 	require.Empty(r.t, r.c.Clock.mu.decisions.last)
-	require.Empty(r.t, r.c.Clock.mu.decisions.lastRevocation)
+	require.Empty(r.t, r.c.Clock.mu.decisions.lastExpiry)
 	require.NotZero(r.t, r.c.Clock.Counts().Renewed)
 }
 

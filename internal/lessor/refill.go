@@ -120,7 +120,7 @@ func (f *refill) Committed() {
 	c := f.clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !slices.ContainsFunc(f.keys, func(key refillKey) bool { return c.mu.decisions.revoking(key.id) }) {
+	if !slices.ContainsFunc(f.keys, func(key refillKey) bool { return c.mu.decisions.expiring(key.id) }) {
 		close(f.committed)
 	}
 }

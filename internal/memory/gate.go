@@ -29,9 +29,9 @@ type Reserve struct {
 //
 // Large answers cause shortages too, and these end by themselves. So the gate closes only after an allowance is used up.
 type gate struct {
-	reserve  atomic.Pointer[func() Reserve]
-	shortage atomic.Pointer[shortage] // nil if there is none
-	grown    atomic.Int64             // the requested bytes since the shortage began
+	reserve   atomic.Pointer[func() Reserve]
+	shortage  atomic.Pointer[shortage] // nil if there is none
+	requested atomic.Int64             // the requested bytes since the shortage began
 
 	// These fields belong to the goroutine of the Limiter.
 	logged    bool
@@ -60,7 +60,7 @@ func margin(live int64) int64 {
 // closing reports whether half of the allowance is used up.
 func (g *gate) closing() bool {
 	s := g.shortage.Load()
-	return s != nil && g.grown.Load() >= s.allowance/2
+	return s != nil && g.requested.Load() >= s.allowance/2
 }
 
 // SetReserve sets a function that the Limiter calls at each measurement, on its own goroutine, until Stop.
@@ -69,12 +69,12 @@ func (l *Limiter) SetReserve(reserve func() Reserve) { l.gate.reserve.Store(&res
 // Admit reports whether the data in memory may grow by some bytes. It may be called from any goroutine, and does not block.
 func (l *Limiter) Admit(bytes int64) bool {
 	s := l.gate.shortage.Load()
-	return s == nil || l.gate.grown.Add(bytes)-bytes < s.allowance
+	return s == nil || l.gate.requested.Add(bytes)-bytes < s.allowance
 }
 
 // Trouble returns the reason for which Admit refuses, or "". It may be called from any goroutine, and does not block.
 func (l *Limiter) Trouble() string {
-	if s := l.gate.shortage.Load(); s != nil && l.gate.grown.Load() >= s.allowance {
+	if s := l.gate.shortage.Load(); s != nil && l.gate.requested.Load() >= s.allowance {
 		return s.String()
 	}
 	return ""
@@ -101,7 +101,7 @@ func (l *Limiter) adjustGate(u usage) (reserved int64) {
 		g.shortage.Store(&s)
 	} else {
 		g.shortage.Store(nil)
-		g.grown.Store(0)
+		g.requested.Store(0)
 	}
 	trouble := l.Trouble()
 	if trouble != "" && !g.logged {

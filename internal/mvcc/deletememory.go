@@ -9,11 +9,15 @@ const (
 	deletedLeaseBytes = 250 // in addition, for a key with a lease
 )
 
+func deletedKeyMemory(nameBytes int) int64 {
+	return deletedKeyBytes + deletedKeyCopies*int64(nameBytes)
+}
+
 // DeleteMemory returns about the memory in bytes that the delete of a range takes while it is applied. It walks
 // the range, until the result exceeds most.
 func (v *View) DeleteMemory(key, end []byte, most int64) (n int64) {
 	v.eachLive(newSpan(key, end), v.Revision, func(f found) bool {
-		n += deletedKeyBytes + deletedKeyCopies*int64(len(f.key))
+		n += deletedKeyMemory(len(f.key))
 		if f.version.lease() != 0 {
 			n += deletedLeaseBytes
 		}
@@ -27,7 +31,8 @@ func (v *View) MostDeleteMemory() int64 {
 	return (deletedKeyBytes+deletedLeaseBytes)*int64(v.Keys()) + deletedKeyCopies*v.InUse
 }
 
-// RevokeMemory is like View.DeleteMemory, for the end of a lease with some keys of nameBytes each.
+// RevokeMemory is like View.DeleteMemory, for the end of a lease with some keys of nameBytes each. It omits
+// deletedLeaseBytes, because a revocation detaches all keys at once.
 func RevokeMemory(keys, nameBytes int) int64 {
-	return int64(keys) * (deletedKeyBytes + deletedKeyCopies*int64(nameBytes))
+	return int64(keys) * deletedKeyMemory(nameBytes)
 }

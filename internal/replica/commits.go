@@ -16,8 +16,8 @@ type awaitedCommit struct {
 	caller      CommitCaller
 }
 
-// awaitCommits records the CommitCallers among the proposals that raft has just accepted.
-func (r *Core) awaitCommits(proposals []proposal) {
+// trackCommits records the CommitCallers among the proposals that raft has just accepted.
+func (r *Core) trackCommits(proposals []proposal) {
 	for i := range proposals {
 		p := &proposals[i]
 		if p.term == 0 {

@@ -57,7 +57,7 @@ func (r *Core) offer(proposals []proposal) {
 			r.held = append([]proposal(nil), proposals...)
 			return
 		}
-		r.awaitCommits(proposals[:n])
+		r.trackCommits(proposals[:n])
 		s := r.c.Node.Status()
 		r.noteTerm(s.Term)
 		if last := &proposals[n-1]; !last.retried || r.tenure.last == 0 {
