@@ -96,6 +96,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		Connected:      func(id uint64) bool { return !m.peers.transport.ActiveSince(id).IsZero() },
 		OnConfChange:   m.peers.reconfigured,
 		OnBecomeLeader: m.leases.OnBecomeLeader,
+		OnLeaderAppend: m.leases.OnLeaderAppend,
 		Retained:       m.retained,
 		StateBytes:     func() int64 { return m.state.View().Keys.InUse },
 		ShortOfMemory:  m.shortOfMemory,

@@ -51,6 +51,7 @@ func (l *Lessor) tick() (more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.decisions.prune()
+	l.pruneRevocationsLocked()
 	k := l.keeperLocked()
 	view := l.c.View()
 	if k == nil {

@@ -44,14 +44,13 @@ type incarnation struct {
 	lease.Lease
 	promised         time.Duration // the latest end that a renewal has promised
 	revoked, expired bool          // expired implies revoked
-	revokedAt        uint64        // the index of the entry
 }
 
 // request is a renewal that a client has sent.
 type request struct {
 	id    int64
 	sent  time.Duration
-	first int          // the number of incarnations with an applied revocation at that time
+	first int          // the number of revoked incarnations at that time
 	found *incarnation // the lease at that time, or nil
 }
 
@@ -195,7 +194,7 @@ func (m *model) apply(n int) {
 
 func (one *incarnation) apply(e logged) {
 	if r := e.LeaseRevoke; r != nil && r.ID == one.ID {
-		one.revoked, one.expired, one.revokedAt = true, e.Header.Username != byClient, e.entry.GetIndex()
+		one.revoked, one.expired = true, e.Header.Username != byClient
 	}
 	for _, c := range e.GetLeaseCheckpoint().GetCheckpoints() {
 		if c.ID == one.ID {
@@ -208,7 +207,7 @@ func (one *incarnation) apply(e logged) {
 func (m *model) request(id int64) request {
 	r := request{id: id, sent: m.time(), found: m.live(id)}
 	for _, one := range m.granted[id] {
-		if one.revoked && one.revokedAt <= m.c.View().Applied {
+		if one.revoked {
 			r.first++
 		}
 	}

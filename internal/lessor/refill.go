@@ -36,14 +36,19 @@ type refillKey struct {
 	mark uint32
 }
 
-// renewLocked renews a lease in the Keeper and sets the results in r. A committed refill counts as applied.
-func (c *Clock) renewLocked(r *Renewal, now time.Duration) {
+// renewLocked renews a lease in the Keeper and sets the results in r. A committed refill counts as applied. A lease that
+// may be revoked counts as unknown until the renewal has caught up.
+func (l *Lessor) renewLocked(r *Renewal, now time.Duration) {
+	c := l.c.Clock
 	k := c.mu.keeper
-	if r.TTL, r.outcome, r.mark = k.Renew(r.ID, now); r.outcome != lease.NeedsCheckpoint {
-		return
-	}
-	if f := c.mu.refills[refillKey{k.Term(), r.ID, r.mark}]; f != nil && f.isCommitted() {
-		r.outcome = lease.Renewed
+	r.TTL, r.outcome, r.mark = k.Renew(r.ID, now)
+	switch {
+	case r.outcome != lease.Ended && !r.caughtUp && l.mayBeRevokedLocked(r.ID):
+		r.outcome = lease.Unknown
+	case r.outcome == lease.NeedsCheckpoint:
+		if f := c.mu.refills[refillKey{k.Term(), r.ID, r.mark}]; f != nil && f.isCommitted() {
+			r.outcome = lease.Renewed
+		}
 	}
 }
 

@@ -33,30 +33,24 @@ func (l *Lessor) Renew(ctx context.Context, id int64) (ttl int64, err error) {
 // RenewHere renews a lease if this member leads; otherwise it returns errs.NotPrimaryLessor.
 func (l *Lessor) RenewHere(ctx context.Context, id int64) (int64, error) {
 	one := [...]Renewal{{ID: id}}
-	for waited := false; ; waited = true {
+	for {
 		if leads, err := l.renewAtOnce(ctx, one[:]); err != nil {
 			return 0, err
 		} else if !leads {
 			return 0, errs.NotPrimaryLessor
 		}
 		var err error
-		switch one[0].outcome {
-		case lease.Renewed:
-			return one[0].TTL, nil
-		case lease.Ended:
-			switch {
-			case !revocationBlocked(l.c.View()):
-				err = l.waitFor(ctx, l.gone(id))
-			case waited:
-				return 0, errs.LeaseNotFound // the lease is revoked once the alarm is disarmed
-			default:
-				err = l.c.Proposer.CatchUp(ctx) // another member may lead, and have renewed it
+		switch r := &one[0]; {
+		case r.outcome == lease.Renewed:
+			return r.TTL, nil
+		case r.outcome == lease.Ended && !revocationBlocked(l.c.View()):
+			err = l.waitFor(ctx, l.gone(id))
+		case r.outcome == lease.Ended, r.outcome == lease.Unknown:
+			if r.caughtUp {
+				return 0, errs.LeaseNotFound // an ended lease is revoked once the alarm is disarmed
 			}
-		case lease.Unknown:
-			if waited {
-				return 0, errs.LeaseNotFound
-			}
-			err = l.c.Proposer.CatchUp(ctx) // another member may have granted it just now
+			// Another member may have granted the ID just now. It may also lead, and have renewed the lease.
+			err, r.caughtUp = l.c.Proposer.CatchUp(ctx), true
 		}
 		if err != nil {
 			return 0, err
@@ -69,6 +63,8 @@ type Renewal struct {
 	ID, TTL int64
 	outcome lease.Renewal
 	mark    uint32
+	// caughtUp means that a read barrier has passed since the request arrived.
+	caughtUp bool
 }
 
 // forwardBatch runs renewBatch at the leader.
@@ -90,7 +86,7 @@ func (l *Lessor) forwardBatch(ctx context.Context, all []Renewal) error {
 
 // RenewBatchHere renews leases with at most one new checkpoint, and returns a TTL for each. If this member does not lead, it
 // returns errs.NotPrimaryLessor. A lease that would delay the others gets a TTL of 0, and the caller must renew it again.
-// Such a lease is unknown, has expired, or needs another checkpoint or a confirmation of the leadership.
+// Such a lease is unknown, has expired, may be revoked, or needs another checkpoint or a confirmation of the leadership.
 func (l *Lessor) RenewBatchHere(ctx context.Context, ids []int64) ([]int64, error) {
 	all := make([]Renewal, len(ids))
 	for i, id := range ids {
@@ -133,7 +129,7 @@ func (l *Lessor) renewInMemory(all []Renewal) bool {
 	now := c.now()
 	for i := range all {
 		r := &all[i]
-		if c.renewLocked(r, now); r.outcome != lease.Renewed {
+		if l.renewLocked(r, now); r.outcome != lease.Renewed {
 			return false
 		}
 	}
@@ -157,7 +153,7 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 	term, now, renewed, unconfirmed := k.Term(), c.now(), uint64(0), false
 	for i := range all {
 		r := &all[i]
-		c.renewLocked(r, now)
+		l.renewLocked(r, now)
 		switch r.outcome {
 		case lease.Renewed:
 			renewed++
@@ -191,7 +187,7 @@ func (l *Lessor) renewAtOnce(ctx context.Context, all []Renewal) (leads bool, er
 	for i := range all {
 		r := &all[i]
 		if counted := r.outcome == lease.Renewed; counted || r.outcome == lease.NeedsCheckpoint {
-			if c.renewLocked(r, now); r.outcome == lease.Renewed && !counted {
+			if l.renewLocked(r, now); r.outcome == lease.Renewed && !counted {
 				c.renewed.Add(1)
 			}
 		}

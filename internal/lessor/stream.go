@@ -44,6 +44,7 @@ type Stream struct {
 		leases     map[int64]*deferred
 		queue      []*deferred // the leases that wait for a worker
 		workers    int
+		renewed    int // the number of answers with a TTL
 	}
 }
 
@@ -142,6 +143,7 @@ func (s *Stream) answerAtOnce(all []Renewal, answer Answer) error {
 				return err
 			}
 		}
+		s.mu.renewed++
 		if err := answer(r.ID, r.TTL); err != nil {
 			return err
 		}
@@ -255,17 +257,24 @@ func (s *Stream) routineWork() {
 }
 
 // renewLocked renews a lease and answers its deferred renewals. It releases the lock meanwhile.
+//
+// The answer for an ended lease waits for the apply stage, and may time out behind a large delete. If other renewals have succeeded
+// meanwhile, the lease is queued again, because the end of the stream would put those leases at risk.
 func (s *Stream) renewLocked(d *deferred) error {
 	if s.ctx.Err() != nil {
 		return proposer.ContextError(s.ctx)
 	}
-	p := d.arrived()
+	p, renewed := d.arrived(), s.mu.renewed
 	if !p.pending() {
 		return nil
 	}
 	s.mu.Unlock()
 	ttl, err := s.l.Renew(s.ctx, d.id)
 	s.mu.Lock()
+	if s.mu.renewed > renewed && (errors.Is(err, errs.Timeout) || errors.Is(err, errs.TimeoutWaitAppliedIndex)) {
+		s.mu.queue = append(s.mu.queue, d)
+		return nil
+	}
 	if p.pending() && err != nil && !errors.Is(err, errs.LeaseNotFound) {
 		return err
 	}
@@ -284,6 +293,9 @@ func (s *Stream) answerLocked(p prefix, ttl int64) error {
 			delete(s.mu.leases, p.id)
 		}
 		<-s.slots
+		if ttl > 0 {
+			s.mu.renewed++
+		}
 		if err := answer(p.id, ttl); err != nil {
 			return err
 		}

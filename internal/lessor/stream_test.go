@@ -284,3 +284,33 @@ func TestRenewHere_PassesTheExpiredLeasesOfABatch(t *testing.T) {
 		require.ErrorIs(t, <-results, errs.LeaseNotFound)
 	})
 }
+
+func TestStream_OutlastsATimeoutWhileOtherLeasesAreRenewed(t *testing.T) {
+	for name, open := range map[string]func(*testing.T) *recorded{
+		"leader": func(t *testing.T) *recorded {
+			m := lagging(t)
+			m.submitRevoke(1)
+			m.commit(1)
+			return m.leader.record()
+		},
+		"follower": func(t *testing.T) *recorded {
+			s, healthy, _ := atFollower(t)
+			healthy[2] = 100
+			return s
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := open(t)
+				s.renew(1)
+				for range 20 {
+					time.Sleep(7 * time.Second)
+					s.renew(2)
+				}
+				require.NoError(t, s.ctx.Err())
+				require.Error(t, s.Close(nil), "without other renewals, the timeout ends the stream")
+				require.Equal(t, map[int64][]int64{2: slices.Repeat([]int64{100}, 20)}, s.ttls)
+			})
+		})
+	}
+}

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The fields that TouchesMany, CheckReplicated and Decoder follow.
+// The fields that TouchesMany, RevokedLease, CheckReplicated and Decoder follow.
 const (
 	fieldRequestRange  protowire.Number = 3 // of an InternalRaftRequest
 	fieldRequestPut    protowire.Number = 4

@@ -38,6 +38,9 @@ type Config struct {
 	// term. If it is the only member, the call may come later. It may run on the goroutine of a stage, and must
 	// not block.
 	OnBecomeLeader func(term uint64)
+	// OnLeaderAppend, if set, is called with the new entries of this member's log while it leads, before any member gets
+	// them. It is called on the loop's goroutine. It must not block, or change the entries.
+	OnLeaderAppend func(entries []*raftpb.Entry)
 	// Retained, if set, returns the last entry that may be deleted from the log on disk. Entries that the state
 	// needs are kept regardless. Retained is called on the loop's goroutine and must not block.
 	Retained func() uint64

@@ -138,6 +138,7 @@ func (r *Core) work() (bool, error) {
 		r.reads.begin(r.c.Node.ReadIndex, r.c.Node.Status().Term, r.now+r.c.RetryTicks)
 	}
 	out := r.c.Node.Ready()
+	r.reportAppends(out.Appends)
 	before := r.untilSnapshot(out.Appends)
 	r.dropUnwanted()
 	if len(out.Appends)+len(out.Applies)+len(out.Send)+len(out.Reads) == 0 {

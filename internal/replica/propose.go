@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/internal/raft"
 )
 
 // wantsProposals reports whether the loop takes proposals from the inbox. While two tasks are being written, new
@@ -154,4 +155,13 @@ func (r *Core) offerHeld() {
 	held := slices.DeleteFunc(r.held, func(p proposal) bool { return !r.calls.has(p.id) })
 	r.held = nil
 	r.offer(held)
+}
+
+// reportAppends calls Config.OnLeaderAppend.
+func (r *Core) reportAppends(tasks []*raft.Append) {
+	for _, a := range tasks {
+		if len(a.Entries) > 0 && r.c.OnLeaderAppend != nil && r.c.Node.Status().IsLeader {
+			r.c.OnLeaderAppend(a.Entries)
+		}
+	}
 }
