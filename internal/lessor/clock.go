@@ -30,8 +30,8 @@ type Clock struct {
 		refills map[refillKey]*refill
 		// decisions has the checkpoints and revocations of Keeper.Look that may still be applied.
 		decisions decisions
-		// revocations has the index of the last revocation that this member has logged as the leader, by lease ID.
-		revocations map[int64]uint64
+		// revocations has the last revocation that this member has logged as the leader, by lease ID.
+		revocations map[int64]revocation
 		// promoting is set while promoteLocked has released the lock. missed has the changes since then.
 		promoting bool
 		missed    []lease.Change
@@ -51,7 +51,7 @@ func NewClock(electionTimeout time.Duration, now func() time.Duration) *Clock {
 	c.mu.keeper = lease.NewKeeper(c.pace)
 	c.mu.ended, c.mu.refills = map[int64]chan struct{}{}, map[refillKey]*refill{}
 	c.mu.decisions.last, c.mu.decisions.lastExpiry = map[int64]uint64{}, map[int64]uint64{}
-	c.mu.revocations = map[int64]uint64{}
+	c.mu.revocations = map[int64]revocation{}
 	return c
 }
 

@@ -142,9 +142,7 @@ func (r *randomRun) finish() {
 	require.Empty(r.t, r.c.Clock.mu.ended)
 	require.Empty(r.t, r.c.Clock.mu.decisions.last)
 	require.Empty(r.t, r.c.Clock.mu.decisions.lastExpiry)
-	for _, index := range r.c.Clock.mu.revocations {
-		require.Greater(r.t, index, r.c.View().Applied, "only the revocations of a lost log may remain")
-	}
+	require.Empty(r.t, r.c.Clock.mu.revocations)
 	require.NotZero(r.t, r.c.Clock.Counts().Renewed)
 }
 
