@@ -85,7 +85,7 @@ func (m *Member) routineLook() {
 				s.Reclaim()
 			}
 			if m.memory != nil && looks%flushLooks == 0 {
-				if s := m.state.Data.Store(); idle.due(m.state.View().Keys.InUse, m.memory.Free()) && !s.MayStall() {
+				if s := m.state.Data.Store(); idle.due(m.state.View().Keys.InUse, m.memory.Free(), s.MayStall) {
 					m.startFlush(s)
 				}
 			}

@@ -15,10 +15,11 @@ type idleFlush struct {
 }
 
 // due is called every second with the bytes of the records in use and of the free memory. It reports whether the caller must flush.
-func (f *idleFlush) due(inUse, free int64) bool {
+// While the store may stall, the flush is postponed.
+func (f *idleFlush) due(inUse, free int64, mayStall func() bool) bool {
 	grown := max(inUse-f.seen, 0)
 	f.seen, f.pending = inUse, f.pending+grown
-	if grown > 0 || f.pending < idleFlushBytes || free >= replayMemory {
+	if grown > 0 || f.pending < idleFlushBytes || free >= replayMemory || mayStall() {
 		return false
 	}
 	f.pending = 0

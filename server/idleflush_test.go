@@ -22,6 +22,12 @@ func TestIdleFlush_NeedsGrowthAPauseAndLittleMemory(t *testing.T) {
 		{"more writes", 2 << 20, 0, false},
 		{"a pause after them", 2 << 20, 0, true},
 	} {
-		require.Equal(t, step.due, f.due(step.inUse, step.free), step.name)
+		require.Equal(t, step.due, f.due(step.inUse, step.free, func() bool { return false }), step.name)
 	}
+}
+
+func TestIdleFlush_WaitsWhileTheStoreMayStall(t *testing.T) {
+	f := idleFlush{pending: idleFlushBytes}
+	require.False(t, f.due(0, 0, func() bool { return true }))
+	require.True(t, f.due(0, 0, func() bool { return false }))
 }
