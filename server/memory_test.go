@@ -14,8 +14,9 @@ import (
 // shortMemory refuses all growth while low is set.
 type shortMemory struct{ low atomic.Bool }
 
-func (s *shortMemory) Free() int64      { return 0 }
-func (s *shortMemory) Admit(int64) bool { return !s.low.Load() }
+func (s *shortMemory) Free() int64            { return 0 }
+func (s *shortMemory) AdmitDelete(int64) bool { return true }
+func (s *shortMemory) Admit(int64) bool       { return !s.low.Load() }
 
 func (s *shortMemory) Trouble() string {
 	if s.low.Load() {

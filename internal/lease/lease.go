@@ -64,6 +64,9 @@ func (v *View) Get(id int64) (Lease, bool) { return v.leases.Get(id) }
 // Len returns the number of leases.
 func (v *View) Len() int { return v.leases.Len() }
 
+// AttachedKeys returns the number of keys of all leases.
+func (v *View) AttachedKeys() int { return v.keys.Len() }
+
 // Each calls fn for each lease, in ascending order of the IDs, until fn returns false.
 func (v *View) Each(fn func(Lease) bool) {
 	v.leases.Scan(func(_ int64, l Lease) bool { return fn(l) })

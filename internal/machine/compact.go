@@ -67,15 +67,15 @@ func (m *Machine) Sweep() (more bool, err error) {
 	}
 	m.tally.SweptRecords += after.Records - before.Records
 	m.tally.SweptCompactions += after.Compactions - before.Compactions
+	if !m.keys.SweepDue() {
+		m.publish(m.View().Applied) // so that readers do not keep deleted versions, and the waiting callers find the memory freed
+	}
 	for len(m.sweeps) > 0 && m.sweeps[0].revision <= m.keys.SweptTo() {
 		close(m.sweeps[0].done)
 		m.sweeps = m.sweeps[1:]
 	}
 	if after.Compactions > before.Compactions || !more && !m.keys.AwaitsHash() {
 		m.store.Reclaim()
-	}
-	if !m.keys.SweepDue() {
-		m.publish(m.View().Applied) // so that readers do not keep deleted versions
 	}
 	return more, nil
 }

@@ -11,6 +11,8 @@ import (
 const (
 	// During a shortage, the data may still grow by 1/allowanceShare of the usable memory.
 	allowanceShare = 128
+	// In addition, tombstones may grow by 1/tombstoneShare.
+	tombstoneShare = 32
 	// A start, a flush and deletes take memory beside the garbage: half of the live heap above baseBytes, up to recoveryBytes.
 	baseBytes     = 32 << 20
 	recoveryBytes = 64 << 20
@@ -32,6 +34,8 @@ type gate struct {
 	reserve   atomic.Pointer[func() Reserve]
 	shortage  atomic.Pointer[shortage] // nil if there is none
 	requested atomic.Int64             // the requested bytes since the shortage began
+	// tombstones has the least argument of AdmitDelete since then, or nil.
+	tombstones atomic.Pointer[int64]
 
 	// These fields belong to the goroutine of the Limiter.
 	logged    bool
@@ -41,6 +45,7 @@ type gate struct {
 // shortage is a measurement with too little free memory, in bytes.
 type shortage struct {
 	free, wanted, allowance int64
+	tombstoneAllowance      int64
 	reserve                 Reserve // a part of wanted
 }
 
@@ -49,7 +54,7 @@ func (s *shortage) String() string {
 	if s.reserve.Bytes > 0 {
 		text += fmt.Sprintf(", including %d for %s", s.reserve.Bytes, s.reserve.Purpose)
 	}
-	return text
+	return text + "; deletes free memory only with a compaction"
 }
 
 // margin returns the bytes that must be free beside a live heap.
@@ -70,6 +75,27 @@ func (l *Limiter) SetReserve(reserve func() Reserve) { l.gate.reserve.Store(&res
 func (l *Limiter) Admit(bytes int64) bool {
 	s := l.gate.shortage.Load()
 	return s == nil || l.gate.requested.Add(bytes)-bytes < s.allowance
+}
+
+// AdmitDelete reports whether keys may be deleted, if earlier deletes hold some bytes until a compaction. With 0 bytes it always
+// returns true. It may be called from any goroutine, and does not block.
+func (l *Limiter) AdmitDelete(tombstones int64) bool {
+	g := &l.gate
+	s := g.shortage.Load()
+	if s == nil {
+		return true
+	}
+	least := g.tombstones.Load()
+	if least == nil || tombstones < *least {
+		g.tombstones.CompareAndSwap(least, new(tombstones))
+		return true
+	}
+	// Deletes use up the allowance of puts in proportion, so that the shortage is confirmed before a refusal, and reported.
+	grown := tombstones - *least
+	if used := grown * tombstoneShare / allowanceShare; used > g.requested.Load() {
+		g.requested.Store(used)
+	}
+	return grown < s.tombstoneAllowance
 }
 
 // Trouble returns the reason for which Admit refuses, or "". It may be called from any goroutine, and does not block.
@@ -93,7 +119,7 @@ func (l *Limiter) confirmShortage() {
 
 // adjustGate begins or ends a shortage. It returns the reserved bytes.
 func (l *Limiter) adjustGate(u usage) (reserved int64) {
-	g, s := &l.gate, shortage{free: u.free(l.usable), allowance: l.usable / allowanceShare}
+	g, s := &l.gate, shortage{free: u.free(l.usable), allowance: l.usable / allowanceShare, tombstoneAllowance: l.usable / tombstoneShare}
 	if reserve := g.reserve.Load(); reserve != nil {
 		s.reserve = (*reserve)()
 	}
@@ -102,6 +128,7 @@ func (l *Limiter) adjustGate(u usage) (reserved int64) {
 	} else {
 		g.shortage.Store(nil)
 		g.requested.Store(0)
+		g.tombstones.Store(nil)
 	}
 	trouble := l.Trouble()
 	if trouble != "" && !g.logged {

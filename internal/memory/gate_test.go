@@ -69,7 +69,7 @@ func TestAdmit_RefusesUntilMemoryIsFreed(t *testing.T) {
 			require.Equal(t, 8, g.admitted())
 			pass(time.Minute)
 			require.Zero(t, g.admitted())
-			require.Equal(t, "memory low: 260046848 bytes are free; puts are refused below 264241152", g.Trouble())
+			require.Equal(t, "memory low: 260046848 bytes are free; puts are refused below 264241152; deletes free memory only with a compaction", g.Trouble())
 
 			g.freed.Store(4)
 			pass(collectInterval)
@@ -128,4 +128,37 @@ func TestLimiter_PacesItsCollections(t *testing.T) {
 			require.Equal(t, want, g.collections.Load())
 		})
 	}
+}
+
+func TestAdmitDelete_LimitsTheGrowthDuringAShortage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated(t, 748, 0)
+		for range 2 {
+			require.True(t, g.AdmitDelete(0))
+			require.True(t, g.AdmitDelete(500<<20))
+			g.live.Add(4)
+			pass(time.Minute)
+			require.True(t, g.AdmitDelete(100<<20), "earlier tombstones do not count")
+			require.True(t, g.AdmitDelete(131<<20))
+			pass(time.Minute)
+			require.Empty(t, g.Trouble())
+			require.False(t, g.AdmitDelete(132<<20))
+			require.NotEmpty(t, g.Trouble())
+			require.True(t, g.AdmitDelete(0), "after a compaction")
+			require.False(t, g.AdmitDelete(32<<20))
+			g.freed.Store(4)
+			pass(time.Minute)
+		}
+	})
+}
+
+func TestAdmitDelete_ConfirmsTheShortageBeforeARefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated(t, 752, 0)
+		g.freed.Store(4)
+		require.True(t, g.AdmitDelete(0))
+		require.True(t, g.AdmitDelete(16<<20))
+		pass(collectInterval)
+		require.True(t, g.AdmitDelete(32<<20))
+	})
 }

@@ -93,7 +93,8 @@ func (l *Limiter) Short() (usable int64, short bool) {
 	return usable, usable > 0
 }
 
-// Free returns the bytes by which the live heap can grow at most; they may be negative. If the usable memory is unknown, it
+// Free returns the bytes by which the live heap can grow at once; they may be negative. They exclude the share of the garbage,
+// because much of it is in small gaps between live objects. If the usable memory is unknown, Free
 // returns math.MaxInt64. It may be called from any goroutine, and does not block.
 func (l *Limiter) Free() int64 { return l.free.Load() }
 
@@ -108,7 +109,7 @@ func (l *Limiter) adjust() time.Duration {
 	l.confirmShortage()
 	u := l.system.usage()
 	l.system.setLimit(u.limit(l.usable))
-	l.free.Store(u.free(l.usable))
+	l.free.Store(u.free(l.usable) - u.live/garbageShare)
 	if u.needed() > u.ceiling(l.usable) || l.gate.closing() {
 		l.short.Store(l.usable)
 	} else {

@@ -56,7 +56,7 @@ func TestLimiter_FollowsTheHeapAndTheContainer(t *testing.T) {
 			require.Equal(t, step.short, short, step.name)
 			require.Equal(t, step.short, bytes > 0 && bytes == step.usable<<20, step.name)
 		}
-		require.EqualValues(t, -32.5*(1<<20), l.Free())
+		require.EqualValues(t, -35<<20, l.Free())
 		require.Equal(t, 1, logs.Len())
 		time.Sleep(warnInterval)
 		require.Equal(t, 2, logs.Len())

@@ -14,6 +14,7 @@ type garbage struct {
 	// tombstones become due when the compacted revision is above them. A tombstone at the compacted revision
 	// is kept for watchers that start at that revision.
 	tombstones queue[tombstone]
+	deleted    tombstoneMemory
 	// The running totals of the two queues, up to the last element that a compaction has made due.
 	replacedTotal, tombstoneTotal int64
 	// compactions has the compactions that are not swept yet.
@@ -83,6 +84,7 @@ func (g *garbage) pushTombstone(key string, v *version) {
 		total = last.total
 	}
 	g.tombstones.push(tombstone{key, v, total + recordBytes(key, v)})
+	g.deleted.add(key, v.main)
 }
 
 // compact returns the bytes of the records that become due at revision.
@@ -234,6 +236,7 @@ func (u *Update) sweepTo(revision int64, b *store.Batch, n int) (more bool) {
 	}
 	for ; n > 0 && leaves > 0 && !g.tombstones.empty() && g.tombstones.front().version.main < c; n-- {
 		t := g.tombstones.pop()
+		g.deleted.remove(t.key)
 		b.DeleteRecord(t.version.revision(), true, fieldSize(len(t.key)))
 		u.swept.Records++
 		if u.keyspace.writer.get(t.key) == t.version && u.keyspace.writer.remove(t.key) {

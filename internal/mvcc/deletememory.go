@@ -36,3 +36,33 @@ func (v *View) MostDeleteMemory() int64 {
 func RevokeMemory(keys, nameBytes int) int64 {
 	return int64(keys) * deletedKeyMemory(nameBytes)
 }
+
+// TombstoneOverhead is about the bytes that a delete leaves in memory for each key until a compaction, beside a copy of the
+// name. These are a version and places in the queues of the garbage.
+const TombstoneOverhead = 112
+
+// tombstoneMemory sums the bytes of the tombstones that are not swept.
+type tombstoneMemory struct {
+	total    int64
+	revision int64 // of the newest tombstone
+	newest   int64 // the bytes that were added in that revision
+}
+
+// add is called in the order of the revisions.
+func (m *tombstoneMemory) add(key string, revision int64) {
+	if revision != m.revision {
+		m.revision, m.newest = revision, 0
+	}
+	bytes := TombstoneOverhead + int64(len(key))
+	m.total, m.newest = m.total+bytes, m.newest+bytes
+}
+
+func (m *tombstoneMemory) remove(key string) { m.total -= TombstoneOverhead + int64(len(key)) }
+
+// below returns the bytes of the tombstones below the current revision.
+func (m *tombstoneMemory) below(current int64) int64 {
+	if m.revision == current {
+		return m.total - m.newest
+	}
+	return m.total
+}

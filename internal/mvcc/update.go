@@ -157,7 +157,10 @@ func (u *Update) Publish() *View {
 
 // view returns the Update as a view over t.
 func (u *Update) view(t tree) *View {
-	return &View{Revision: t.revision, Compacted: u.compacted, InUse: u.inUse, keyspace: u.keyspace, tree: t, epochs: u.epochs}
+	return &View{
+		Revision: t.revision, Compacted: u.compacted, InUse: u.inUse, TombstoneMemory: u.garbage.deleted.below(t.revision),
+		keyspace: u.keyspace, tree: t, epochs: u.epochs,
+	}
 }
 
 // Now returns the Update as a view, with the changes of the open entry. It is valid until the

@@ -19,6 +19,9 @@ type View struct {
 	// InUse is the size of all records that are not compacted. Compacted records do not count,
 	// even if they are not swept yet. It is the same on every member.
 	InUse int64
+	// TombstoneMemory is about the bytes in memory of the tombstones below Revision. It is 0 after a compaction at Revision is
+	// swept. It differs between members, so it must not affect the result of an entry.
+	TombstoneMemory int64
 
 	keyspace *Keyspace
 	tree     tree
@@ -46,6 +49,12 @@ func (v *View) get(key string, rev int64) *version { return v.at(key, v.tree.get
 
 // Keys returns the number of live keys.
 func (v *View) Keys() int { return v.tree.len() }
+
+// LiveWithoutLease reports whether a key exists and has no lease.
+func (v *View) LiveWithoutLease(key []byte) bool {
+	ver := v.get(view(key), v.Revision)
+	return ver != nil && ver.lease() == 0
+}
 
 // RecordSize returns the size of the encoded KeyValue of a key, or 0 if the key does not exist.
 func (v *View) RecordSize(key []byte) int64 {

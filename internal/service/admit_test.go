@@ -81,9 +81,9 @@ func TestAdmit_LimitsPendingCopies(t *testing.T) {
 			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.Gauges().ProposalsPending == 0 }, time.Minute, time.Millisecond)
 			require.ErrorContains(t, write(ctx), errs.TooManyRequests.Error(), "the writes have timed out, but may be committed")
 			f.alone.Store(false)
-			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.copies.pending.Load() == 0 }, time.Minute, time.Millisecond)
+			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.pending.copies.total.Load() == 0 }, time.Minute, time.Millisecond)
 			require.NoError(t, write(ctx))
-			require.Zero(t, f.service.copies.pending.Load())
+			require.Zero(t, f.service.pending.copies.total.Load())
 		})
 	}
 }

@@ -92,7 +92,7 @@ func (s *Service) beginPut(c *rpc.Call, r *etcdserverpb.PutRequest, caughtUp, ad
 			return
 		}
 	}
-	s.proposePayload(c, requestPut, c.Payload(), copied, by.Subject, answerPut)
+	s.proposePayload(c, requestPut, c.Payload(), footprint{copied: copied}, by.Subject, answerPut)
 }
 
 // putAgain continues beginPut for a call that was kept with its payload.
@@ -134,6 +134,9 @@ func (s *Service) beginDelete(c *rpc.Call, r *etcdserverpb.DeleteRangeRequest, c
 		s.afterBarrier(c, func() { s.deleteAgain(c, true, admitted) })
 		return
 	}
+	if err == nil && s.refusesDelete(r) {
+		err = errs.NoSpace
+	}
 	if err != nil {
 		fail(c, err)
 		return
@@ -145,7 +148,8 @@ func (s *Service) beginDelete(c *rpc.Call, r *etcdserverpb.DeleteRangeRequest, c
 			return
 		}
 	}
-	s.propose(c, requestDeleteRange, by.Subject, answerDelete)
+	takes := footprint{deletes: s.memoryOfDeletes(func(v *mvcc.View, most int64) int64 { return v.DeleteMemory(r.Key, r.RangeEnd, most) })}
+	s.proposePayload(c, requestDeleteRange, c.Payload(), takes, by.Subject, answerDelete)
 }
 
 // deleteAgain continues beginDelete for a call that was kept with its payload.
@@ -243,7 +247,7 @@ func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload [
 		return
 	}
 	copied := machine.CopiedByTxn(s.c.Machine.View().Keys, r)
-	if err == nil && !s.hasRoom(machine.CostOfTxn(r), copied, memoryOfTxn(r)) {
+	if err == nil && (s.refusesAnyDelete(r) || !s.hasRoom(machine.CostOfTxn(r), copied, memoryOfTxn(r))) {
 		err = errs.NoSpace
 	}
 	if err != nil {
@@ -260,7 +264,8 @@ func (s *Service) beginWrites(c *rpc.Call, r *etcdserverpb.TxnRequest, payload [
 			return
 		}
 	}
-	s.proposePayload(c, requestTxn, payload, copied, by.Subject, answerTxnWrite)
+	deletes := s.memoryOfDeletes(func(v *mvcc.View, most int64) int64 { return largerBranch(v, r, most, deleteMemory) })
+	s.proposePayload(c, requestTxn, payload, footprint{copied, deletes}, by.Subject, answerTxnWrite)
 }
 
 // txnAgain continues beginWrites for a call that was kept with its payload.

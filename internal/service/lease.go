@@ -59,7 +59,7 @@ func (s *Service) beginGrant(c *rpc.Call, id, ttl int64, caughtUp bool) {
 		fail(c, err)
 		return
 	}
-	s.proposePayload(c, requestLeaseGrant, payload, 0, by.Subject, answerGrant)
+	s.proposePayload(c, requestLeaseGrant, payload, footprint{}, by.Subject, answerGrant)
 }
 
 // newLeaseID returns a new positive ID.

@@ -3,6 +3,7 @@ package service
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/memory"
@@ -13,15 +14,17 @@ import (
 type Memory interface {
 	Free() int64
 	Admit(bytes int64) bool
+	AdmitDelete(tombstones int64) bool
 	Trouble() string
 }
 
 // unlimitedMemory is the default of Config.Memory.
 type unlimitedMemory struct{}
 
-func (unlimitedMemory) Free() int64      { return math.MaxInt64 }
-func (unlimitedMemory) Admit(int64) bool { return true }
-func (unlimitedMemory) Trouble() string  { return "" }
+func (unlimitedMemory) Free() int64            { return math.MaxInt64 }
+func (unlimitedMemory) Admit(int64) bool       { return true }
+func (unlimitedMemory) AdmitDelete(int64) bool { return true }
+func (unlimitedMemory) Trouble() string        { return "" }
 
 // itemMemory is about the bytes that a lease, or a key without its name, keeps in memory.
 const itemMemory = 128
@@ -39,12 +42,34 @@ func memoryOfTxn(r *etcdserverpb.TxnRequest) int64 {
 	})
 }
 
-// MemoryReserve returns the memory for the end of the lease with the most keys, unless that is little. An expiry deletes
-// all keys in one revision, and cannot be refused like a large delete.
-func (s *Service) MemoryReserve() memory.Reserve {
-	l := s.c.Machine.View().Leases.Largest()
-	if bytes := mvcc.RevokeMemory(l.Keys, l.NameBytes); bytes > leastFreeMemory {
-		return memory.Reserve{Bytes: bytes, Purpose: fmt.Sprintf("the end of lease %016x", l.ID)}
+// refusesDelete reports whether the memory lacks room for the tombstones of a delete. After a compaction at the current revision,
+// it has room. One key with a lease may always be deleted, so that clients can release locks; MemoryReserve covers its tombstone.
+func (s *Service) refusesDelete(r *etcdserverpb.DeleteRangeRequest) bool {
+	v := s.c.Machine.View().Keys
+	return !s.c.Memory.AdmitDelete(v.TombstoneMemory) && (len(r.RangeEnd) > 0 || v.LiveWithoutLease(r.Key))
+}
+
+// refusesAnyDelete is like refusesDelete, for the deletes in all branches of a transaction.
+func (s *Service) refusesAnyDelete(r *etcdserverpb.TxnRequest) bool {
+	refuses := func(op *etcdserverpb.RequestOp) bool {
+		d := op.GetRequestDeleteRange()
+		return d != nil && s.refusesDelete(d) || s.refusesAnyDelete(op.GetRequestTxn())
 	}
-	return memory.Reserve{}
+	return r != nil && (slices.ContainsFunc(r.Success, refuses) || slices.ContainsFunc(r.Failure, refuses))
+}
+
+// MemoryReserve returns the memory for the end of the leases, unless that is little. An expiry cannot be refused like a delete.
+// The largest lease deletes all its keys in one revision. The others leave tombstones, but free their own copies of the names.
+func (s *Service) MemoryReserve() memory.Reserve {
+	leases := s.c.Machine.View().Leases
+	l := leases.Largest()
+	largest, others := mvcc.RevokeMemory(l.Keys, l.NameBytes), int64(leases.AttachedKeys()-l.Keys)*mvcc.TombstoneOverhead
+	switch bytes := largest + others; {
+	case bytes <= leastFreeMemory:
+		return memory.Reserve{}
+	case largest > others:
+		return memory.Reserve{Bytes: bytes, Purpose: fmt.Sprintf("the end of lease %016x", l.ID)}
+	default:
+		return memory.Reserve{Bytes: bytes, Purpose: fmt.Sprintf("the expiry of %d keys", leases.AttachedKeys())}
+	}
 }

@@ -16,16 +16,16 @@ type proposed struct {
 	answer  func(s *Service, c *rpc.Call, r *machine.Result)
 	what    *replicated
 	message []byte // the client's message, within the proposed data
-	copied  int64  // see proposePayload
+	takes   footprint
 	by      auth.Subject
 }
 
 // Done implements replica.Caller.
 func (p *proposed) Done(result any, err error) {
-	if p.copied > 0 && isLost(err) {
-		p.service.copies.releaseLater(p.service.c.Replica, p.copied)
+	if err != nil && isLost(err) {
+		p.service.pending.releaseLater(p.service.c.Replica, p.takes)
 	} else {
-		p.service.copies.release(p.copied)
+		p.service.pending.release(p.takes)
 	}
 	p.service.noteProposal(p.call, p.what.kind, err)
 	if p.service.authChanged(err, p.by) {
@@ -68,14 +68,14 @@ func (p *proposed) retry() {
 		fail(c, err)
 		return
 	}
-	s.proposePayload(c, p.what, p.message, p.copied, by.Subject, p.answer)
+	s.proposePayload(c, p.what, p.message, p.takes, by.Subject, p.answer)
 	s.Kick()
 }
 
 // propose proposes the payload of a call on behalf of a user. The callback answer is called with
 // the result, possibly before propose returns.
 func (s *Service) propose(c *rpc.Call, what *replicated, by auth.Subject, answer func(*Service, *rpc.Call, *machine.Result)) {
-	s.proposePayload(c, what, c.Payload(), 0, by, answer)
+	s.proposePayload(c, what, c.Payload(), footprint{}, by, answer)
 }
 
 // proposeFor does the same as propose, for the caller's user in the published state.
@@ -88,9 +88,8 @@ func (s *Service) proposeFor(c *rpc.Call, what *replicated, answer func(*Service
 	s.propose(c, what, by.Subject, answer)
 }
 
-// proposePayload does the same as propose for an encoded request. copied is the number of bytes that the request
-// copies from stored values.
-func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, copied int64, by auth.Subject, answer func(*Service, *rpc.Call, *machine.Result)) {
+// proposePayload does the same as propose for an encoded request.
+func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, takes footprint, by auth.Subject, answer func(*Service, *rpc.Call, *machine.Result)) {
 	if s.c.Admitted != nil {
 		s.c.Admitted()
 	}
@@ -100,12 +99,12 @@ func (s *Service) proposePayload(c *rpc.Call, what *replicated, payload []byte, 
 		fail(c, errs.RequestTooLarge)
 		return
 	}
-	if !s.copies.admit(copied) {
+	if !s.pending.admit(takes, s.freeMemory()) {
 		fail(c, errs.TooManyRequests)
 		return
 	}
-	if err := s.c.Replica.Propose(id, data, &proposed{s, c.Keep(), answer, what, message, copied, by}); err != nil {
-		s.copies.release(copied)
+	if err := s.c.Replica.Propose(id, data, &proposed{s, c.Keep(), answer, what, message, takes, by}); err != nil {
+		s.pending.release(takes)
 		s.noteProposal(c, what.kind, err)
 		fail(c, err)
 	}

@@ -122,7 +122,7 @@ type Service struct {
 	logins       authLog
 	barrierBytes atomic.Int64
 	heavy        atomic.Int64 // running writes that count towards maxHeavyWrites
-	copies       copies
+	pending      pendingWrites
 	// Large replies wait for their turns.
 	answers, leaders, lists replyTurns
 	snapshots               chan struct{} // has one element for each snapshot that is being sent

@@ -93,3 +93,27 @@ func TestMember_KeepsMemoryForTheEndOfALease(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, l.restart(t, "352M"))
 }
+
+// Without compactions, the tombstones would double the memory.
+func TestMember_CanBeEmptiedWhenFull(t *testing.T) {
+	l := startLimited(t, "256M")
+	keys, err := l.fill(200_000)
+	require.ErrorContains(t, err, "database space exceeded")
+	var revision int64
+	compactions := 0
+	for n := 0; n < keys; n += perTxn {
+		prefix := fmt.Sprintf("%0*d", keyBytes-2, n/perTxn)
+		deleted, err := l.Delete(l.ctx, prefix, client.WithPrefix())
+		if err != nil {
+			require.ErrorContains(t, err, "database space exceeded")
+			_, err = l.Compact(l.ctx, revision, client.WithCompactPhysical())
+			require.NoError(t, err)
+			compactions++
+			deleted, err = l.Delete(l.ctx, prefix, client.WithPrefix())
+			require.NoError(t, err)
+		}
+		revision = deleted.Header.Revision
+	}
+	require.Positive(t, compactions)
+	require.Zero(t, l.restart(t, "256M"))
+}
