@@ -54,3 +54,18 @@ func TestRenew_FindsTheGrantAfterAnExpiry(t *testing.T) {
 		require.EqualValues(t, 60, <-ttl)
 	})
 }
+
+func TestRenew_IgnoresALostRevocation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t)
+		m.submitGrant(1, 100)
+		m.commit(1)
+		for _, id := range []int64{4, 3, 2, 1} { // the last index is above the log of the next terms
+			m.submitRevoke(id)
+		}
+		m.depose(0)
+		m.elect()
+		m.commit(1)
+		require.NoError(t, m.renewAndCancel(1), "the renewal must not wait")
+	})
+}
