@@ -90,7 +90,8 @@ func (l *Limiter) AdmitDelete(tombstones int64) bool {
 		g.tombstones.CompareAndSwap(least, new(tombstones))
 		return true
 	}
-	// Deletes use up the allowance of puts in proportion, so that the shortage is confirmed before a refusal, and reported.
+	// Deletes use up the allowance of puts in proportion, so that the shortage is reported.
+	// Gradual growth also confirms it before a refusal.
 	grown := tombstones - *least
 	if used := grown * tombstoneShare / allowanceShare; used > g.requested.Load() {
 		g.requested.Store(used)

@@ -155,6 +155,11 @@ func TestMemory_LimitsPendingDeletes(t *testing.T) {
 			writers.Wait()
 			f.stalled.Store(false)
 			require.ErrorContains(t, remove(ctx, admitted), errs.TooManyRequests.Error())
+			// Now the pending deletes exceed the free memory, as after a garbage collection that has counted them.
+			f.service.pending.deletes.total.Add(leastFreeMemory)
+			require.NoError(t, f.conn.Invoke(ctx, "/etcdserverpb.KV/Put", &pb.PutRequest{Key: []byte{100}}, &pb.PutResponse{}))
+			require.NoError(t, remove(ctx, 100), "a small delete")
+			f.service.pending.deletes.release(leastFreeMemory)
 
 			require.Eventually(t, func() bool { f.replica.Tick(); return f.service.pending.deletes.total.Load() == 0 }, time.Minute, time.Millisecond)
 			require.NoError(t, remove(ctx, admitted))

@@ -19,6 +19,10 @@ const leastFreeMemory = 16 << 20
 // smallDelete is a size of deleted names that fits leastFreeMemory, with up to wholeVisits keys.
 const smallDelete = 256 << 10
 
+// uncountedDelete is the memory up to which the deletes of a write do not count as pending. So a large delete does not
+// cause the refusal of an Unlock.
+const uncountedDelete = 8 << 10
+
 // freeMemory returns the memory that the pending deletes may take. If they took more, the kernel would kill all
 // members with the same limit, and again at each replay of the log.
 func (s *Service) freeMemory() int64 { return max(s.c.Memory.Free(), leastFreeMemory) }
@@ -60,14 +64,17 @@ func (s *Service) overflows(v *mvcc.View, r *etcdserverpb.TxnRequest) bool {
 	return v.InUse+machine.CopiedByTxn(v, r) > most && largerBranch(v, r, most, writtenBytes) > most
 }
 
-// memoryOfDeletes returns the memory that the deletes of a write take while they are applied, as walk measures it. If a delete of
-// all keys would fit, it returns 0. A long walk runs on a worker, because mayOverflow has reported such a write.
+// memoryOfDeletes returns the memory that the deletes of a write take while they are applied, as walk measures it. It returns 0 up to
+// uncountedDelete, and if a delete of all keys would fit.
+// A long walk runs on a worker, because mayOverflow has reported such a write.
 func (s *Service) memoryOfDeletes(walk func(v *mvcc.View, most int64) int64) int64 {
 	v, free := s.c.Machine.View().Keys, s.freeMemory()
-	if v.MostDeleteMemory() <= free {
-		return 0
+	if v.MostDeleteMemory() > free {
+		if bytes := walk(v, free); bytes > uncountedDelete {
+			return bytes
+		}
 	}
-	return walk(v, free)
+	return 0
 }
 
 // measure returns a size of one operation in bytes. It may stop counting when the size exceeds most.
