@@ -26,7 +26,7 @@ type Options struct {
 	Logger Logger // nil: the engine is silent
 
 	MemTableBytes uint64 // 16 MiB when 0
-	CacheBytes    int64  // size of the engine's block cache; 32 MiB when 0. Package mvcc caches values
+	CacheBytes    int64  // size of the engine's block cache; 4 MiB when 0. Package mvcc caches values
 	MaxOpenFiles  int    // tables that stay open; the engine's default when 0
 	SegmentBytes  int64  // size of a full segment; segment.DefaultBytes when 0
 
@@ -82,7 +82,10 @@ type Options struct {
 
 const (
 	defaultMemTableBytes = 16 << 20
-	defaultCacheBytes    = 32 << 20
+
+	// defaultCacheBytes is small, because the engine subtracts its memtables from the cache. So only a new process uses a
+	// larger one, fills it with the scan of its start, and never returns that memory.
+	defaultCacheBytes = 4 << 20
 
 	// memTableStop is how many full memtables may add up before the engine stalls writes: one being written, one being
 	// flushed, and two more for a slow disk.
