@@ -28,6 +28,8 @@ type environment struct {
 	shortOfMemory func() (usable int64, short bool)
 	// memory is service.Config.Memory. It is nil for an embedded member.
 	memory service.Memory
+	// fitsInMemory is state.Options.FitsInMemory. It is nil for an embedded member, because run does not restart that one.
+	fitsInMemory func(bytes int64) bool
 	// govern is processors.Governor.Rest. It is nil for an embedded member.
 	govern func()
 }

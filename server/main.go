@@ -1,21 +1,16 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"runtime"
 	"strings"
-	"sync"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
 	"etcd.alt/api/version"
-	"etcd.alt/internal/memory"
-	"etcd.alt/internal/processors"
-	"etcd.alt/internal/signals"
 )
 
 // Main runs a member until a signal stops it, and returns the exit status: 0 after a
@@ -71,61 +66,6 @@ func variable(environ []string, name string) string {
 		}
 	}
 	return ""
-}
-
-// run starts a member and stops it on the first signal. After a second, another
-// signal ends the process at once, even while the member is starting.
-func run(c *Config, logger *zap.Logger, environ []string) error {
-	ctx, stop := signals.Context()
-	defer stop()
-	logStart(c, logger)
-	if !c.servesProfiles() {
-		runtime.MemProfileRate = 0 // the samples cost a hundredth of the CPU time of writes
-	}
-	garbage := startCollector()
-	limiter := memory.StartLimiter(logger)
-	defer limiter.Stop()
-	env := defaultEnvironment()
-	env.shortOfMemory, env.memory = limiter.Short, limiter
-	env.govern = processors.NewGovernor().Rest
-	m, err := startIn(ctx, env, c, logger)
-	if err != nil {
-		return startFailure(ctx, err, logger)
-	}
-	limiter.SetReserve(m.service.MemoryReserve)
-	defer processors.AddSpare()() // after Start, which sizes its pools by GOMAXPROCS
-	NotifyReady(environ, logger)
-	following, unfollow := context.WithCancel(ctx)
-	var follower sync.WaitGroup
-	follower.Go(func() { garbage.follow(following) })
-	defer follower.Wait()
-	defer unfollow()
-	select {
-	case <-ctx.Done():
-		logger.Info("stopping")
-		if err := m.Close(); err != nil {
-			return err
-		}
-		logger.Info("stopped")
-		return nil
-	case err := <-m.Failed():
-		if errors.Is(err, errRemoved) {
-			logger.Warn("the member has been permanently removed from the cluster", zap.Error(err))
-			return m.Close()
-		}
-		// This is logged before Close, which may block on the failed part.
-		logger.Error("stopping after an error", zap.Error(err))
-		return errors.Join(err, m.Close())
-	}
-}
-
-// startFailure returns the result of run for an error of Start. If a signal has ended ctx, only a failed close counts.
-func startFailure(ctx context.Context, err error, logger *zap.Logger) error {
-	if unclean := (*uncleanStart)(nil); ctx.Err() == nil || errors.As(err, &unclean) {
-		return err
-	}
-	logger.Info("stopped before clients were served", zap.Error(err))
-	return nil
 }
 
 // logStart writes the program's version and the settings that are not at their default.

@@ -115,7 +115,9 @@ func startIn(ctx context.Context, env environment, c *Config, logger *zap.Logger
 		if stateFailed {
 			closed = errors.Join(stateClosed, closed)
 		}
-		if errors.Is(err, errs.Stopped) {
+		if m.replica != nil && errors.Is(m.ended(), state.ErrRestart) && !errors.Is(err, state.ErrRestart) {
+			err = errors.Join(m.ended(), err) // the step of the start has reported a consequence
+		} else if errors.Is(err, errs.Stopped) {
 			// The replica has ended on its own: return the cause. Close has returned that cause, unless the
 			// member was removed.
 			if m.replica != nil && errors.Is(m.ended(), errRemoved) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd.alt/internal/replica"
+	"etcd.alt/internal/state"
 )
 
 // errRemoved ends a member that was removed from the cluster.
@@ -18,7 +19,9 @@ func (m *Member) Failed() <-chan error { return m.failed }
 
 func (m *Member) fail(err error) {
 	m.abandon(err)
-	m.breaking.Do(func() { close(m.broken) })
+	if !errors.Is(err, state.ErrRestart) { // no part has failed, so Close may take its time
+		m.breaking.Do(func() { close(m.broken) })
+	}
 	select {
 	case m.failed <- err:
 	default:
@@ -108,7 +111,7 @@ func (m *Member) close() error {
 	m.listeners.close()
 	close(m.stopTicks)
 	if m.replica != nil {
-		if err := m.replica.Close(); !errors.Is(err, replica.ErrRemoved) { // Failed reports a removal
+		if err := m.replica.Close(); !errors.Is(err, replica.ErrRemoved) && !errors.Is(err, state.ErrRestart) { // Failed reports these
 			note(err)
 		}
 	}

@@ -403,13 +403,17 @@ func (d *Data) Take(index, term uint64) (*Received, error) {
 	return &Received{in.store, in}, nil
 }
 
+// SwitchAtStart puts a received store in force for the next Open, durably. Store still returns the old one, so the
+// caller must close both, and the directory.
+func (d *Data) SwitchAtStart(to *Received) error { return d.directory.point(to.in.name) }
+
 // Switch puts a received store in force, durably. It returns the old store, which is still open. Pass that to
 // Retire once new readers get the new store.
 //
 // load, if set, is called when a restart would use the new store, while Store still returns the old one. If load fails,
 // Switch puts the old store in force again.
 func (d *Data) Switch(to *Received, load func() error) (old *store.Store, err error) {
-	if err := d.directory.point(to.in.name); err != nil {
+	if err := d.SwitchAtStart(to); err != nil {
 		return nil, err
 	}
 	if load != nil {

@@ -38,6 +38,21 @@ func Load(from *store.Store) (*State, error) {
 	return s, nil
 }
 
+// leaseBytes is the memory of a lease in a tree with half-full nodes.
+const leaseBytes = 80
+
+// LoadMemory returns about the bytes that the result of Load takes, without keys.
+func LoadMemory(from *store.Store) (n int64, err error) {
+	records := from.Space(store.SpaceLease, nil)
+	for records.Next() {
+		n += leaseBytes
+	}
+	if err := records.Close(); err != nil {
+		return 0, fmt.Errorf("lease: %w", err)
+	}
+	return n, nil
+}
+
 // Grant creates a lease. The caller has checked that the ID is free and the TTL valid.
 func (s *State) Grant(b *store.Batch, id, ttl int64) Lease {
 	l := Lease{ID: id, TTL: ttl}

@@ -150,6 +150,16 @@ func Load(s *store.Store, keys *mvcc.Update) (*Loaded, error) {
 	return &Loaded{s, keys, leases, members, users, applied.Index}, nil
 }
 
+// LoadMemory returns about the most bytes that the keys and leases of a store take after a load. It reads them, but keeps none.
+func LoadMemory(s *store.Store) (int64, error) {
+	keys, err := mvcc.LoadMemory(s)
+	if err != nil {
+		return 0, err
+	}
+	leases, err := lease.LoadMemory(s)
+	return keys + leases, err
+}
+
 // Replace replaces the present state and publishes the new one. It must not run concurrently with Apply. It closes
 // the Result.Swept channels of the old state's pending sweeps.
 func (m *Machine) Replace(l *Loaded) {

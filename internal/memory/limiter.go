@@ -98,6 +98,17 @@ func (l *Limiter) Short() (usable int64, short bool) {
 // returns math.MaxInt64. It may be called from any goroutine, and does not block.
 func (l *Limiter) Free() int64 { return l.free.Load() }
 
+// Fits reports whether the live heap can grow by some bytes, as Free does, but with a new measurement. A growth of up to garbageBytes
+// always fits. Fits may be called from any goroutine. Before it returns false, it waits for a garbage collection.
+func (l *Limiter) Fits(bytes int64) bool {
+	usable := l.system.usable()
+	if usable == 0 || bytes <= garbageBytes || bytes <= l.system.usage().withGarbage().freeAtOnce(usable) {
+		return true
+	}
+	l.system.collect()
+	return bytes <= l.system.usage().freeAtOnce(usable)
+}
+
 // adjust sets the limit, and returns the time until its next call.
 func (l *Limiter) adjust() time.Duration {
 	if time.Since(l.read) >= usableInterval {
@@ -109,7 +120,7 @@ func (l *Limiter) adjust() time.Duration {
 	l.confirmShortage()
 	u := l.system.usage()
 	l.system.setLimit(u.limit(l.usable))
-	l.free.Store(u.free(l.usable) - u.live/garbageShare)
+	l.free.Store(u.freeAtOnce(l.usable))
 	if u.needed() > u.ceiling(l.usable) || l.gate.closing() {
 		l.short.Store(l.usable)
 	} else {

@@ -76,3 +76,25 @@ func TestStartLimiter_SetsALimitUnlessGOMEMLIMITIsSet(t *testing.T) {
 		require.False(t, limited())
 	}
 }
+
+func TestLimiter_FitsCollectsOnlyIfInDoubt(t *testing.T) {
+	for name, c := range map[string]struct {
+		usable, live, garbage, bytes int64 // in MiB
+		fits, collects               bool
+	}{
+		"unknown memory":             {0, 900, 0, 9000, true, false},
+		"enough memory":              {1024, 300, 50, 300, true, false},
+		"enough without the garbage": {1024, 300, 400, 300, true, true},
+		"too little":                 {1024, 400, 0, 550, false, true},
+		"a few bytes":                {1024, 1000, 0, 8, true, false},
+	} {
+		u, collected := usage{objects: (c.live + c.garbage) << 20}, false // the last collection was long ago
+		l := Limiter{system: system{
+			usable:  func() int64 { return c.usable << 20 },
+			usage:   func() usage { return u },
+			collect: func() { u, collected = usage{live: c.live << 20, objects: c.live << 20}, true },
+		}}
+		require.Equal(t, c.fits, l.Fits(c.bytes<<20), name)
+		require.Equal(t, c.collects, collected, name)
+	}
+}

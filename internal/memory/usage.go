@@ -39,6 +39,12 @@ type usage struct {
 	outside  int64 // not managed by the runtime; 0 if the system does not report it
 }
 
+// withGarbage returns the usage if all present objects are live. The heap may have grown since the last collection.
+func (u usage) withGarbage() usage {
+	u.live = u.objects
+	return u
+}
+
 // ceiling returns the most of the usable bytes that the runtime can take.
 func (u usage) ceiling(usable int64) int64 {
 	return usable - usable/reservedShare - reservedBytes - u.outside
@@ -46,6 +52,9 @@ func (u usage) ceiling(usable int64) int64 {
 
 // free returns the bytes by which the live heap can grow at most.
 func (u usage) free(usable int64) int64 { return u.ceiling(usable) - u.overhead - u.live }
+
+// freeAtOnce is like free, but leaves the share of the present garbage.
+func (u usage) freeAtOnce(usable int64) int64 { return u.free(usable) - u.live/garbageShare }
 
 // room is like ceiling, but leaves a share to the page cache.
 func (u usage) room(usable int64) int64 { return u.ceiling(usable) - usable/cacheShare }

@@ -79,3 +79,38 @@ func TestInstall_AcceptsASnapshotWithoutCompactedRecords(t *testing.T) {
 	require.NoError(t, sender.Data.Store().Defragment(t.Context(), nil)) // a segment keeps deleted records until its rewrite
 	require.NoError(t, receiver.Install(transfer(t, sender, receiver)))
 }
+
+func TestInstall_IsFinishedByARestartIfTwoStatesDoNotFit(t *testing.T) {
+	sender, other := installed(t, putRequest("k", "old"), putRequest("k", "new")), installed(t, putRequest("k", "old"))
+	applied, _, err := other.Data.Store().Applied()
+	require.NoError(t, errors.Join(err, other.Data.Store().Flush(), other.Data.Log.Reset(wal.Position{Index: applied.Index, Term: applied.Term})))
+	fs := other.options.Data.FS.(*disk.FS).KillImage()
+	receiver, err := start(fs, "")
+	require.NoError(t, err)
+	receiver.options.FitsInMemory = func(int64) bool { return false }
+	at, view := transfer(t, sender, receiver), receiver.View()
+	require.ErrorIs(t, receiver.Install(at), ErrRestart)
+	require.Same(t, view, receiver.View())
+	require.Equal(t, at.GetIndex(), appliedAfterACrash(t, receiver))
+	require.NoError(t, stop(receiver))
+
+	again, err := start(fs, "")
+	require.NoError(t, err)
+	require.Equal(t, sender.View().Keys.Revision, again.View().Keys.Revision)
+	require.Equal(t, at.GetIndex(), again.Data.Recovered.Prev.Index)
+	require.NoError(t, stop(again))
+}
+
+func TestInstall_NeedsNoRestartOfAnEmptyMember(t *testing.T) {
+	sender := installed(t, putRequest("k", "v"))
+	receiver := joining(t, sender.Data.Identity.ClusterID, 5)
+	receiver.options.FitsInMemory = func(int64) bool { return false }
+	require.NoError(t, receiver.Install(transfer(t, sender, receiver)))
+}
+
+// After a restart, the old store would be gone.
+func TestInstall_KeepsAnotherHistoryIfTwoStatesDoNotFit(t *testing.T) {
+	sender, receiver := installed(t, putRequest("k", "other"), putRequest("k", "later")), installed(t, putRequest("k", "own"))
+	receiver.options.FitsInMemory = func(int64) bool { return false }
+	require.ErrorIs(t, receiver.Install(transfer(t, sender, receiver)), ErrForked)
+}

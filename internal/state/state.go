@@ -3,7 +3,6 @@ package state
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 
@@ -30,6 +29,8 @@ type Options struct {
 	ScaleCache bool
 	// SpareMemory, if set, returns the bytes that the process may take in addition. It is called before each load of an index.
 	SpareMemory func() int64
+	// FitsInMemory, if set, reports whether the process may take that many bytes for the state of a snapshot. See ErrRestart.
+	FitsInMemory func(bytes int64) bool
 	// Machine has the settings of the machine.
 	Machine machine.Options
 	// OnLeaseChanges, if set, is called with changes of leases, after their publication and before any
@@ -210,49 +211,6 @@ func (s *State) Receive(m *raftpb.SnapshotMetadata, r io.Reader) error {
 // Drop implements replica.State.
 func (s *State) Drop(m *raftpb.SnapshotMetadata) {
 	s.Data.Drop(m.GetIndex(), m.GetTerm(), s.options.Failed)
-}
-
-// Install implements replica.State. Reads of the old state either complete, or get
-// store.ErrReplaced.
-func (s *State) Install(m *raftpb.SnapshotMetadata) (err error) {
-	next, err := s.Data.Take(m.GetIndex(), m.GetTerm())
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil { // the files stay for the next start
-			err = errors.Join(err, next.Store.Retire())
-		}
-	}()
-	a, _, err := next.Store.Applied()
-	if err != nil {
-		return err
-	}
-	if err := s.checkLineage(next.Store, a.Revision); err != nil {
-		return err
-	}
-	// The old index and the new one may not fit into the memory together. If the kernel kills the member, its next start must
-	// load only the new one. Otherwise it would be killed again by each snapshot.
-	var loaded *machine.Loaded
-	old, err := s.Data.Switch(next, func() error {
-		keys, err := s.loadKeys(context.Background(), next.Store, a.Revision)
-		if err != nil {
-			return fmt.Errorf("the keys of the snapshot at entry %d: %w", a.Index, err)
-		}
-		loaded, err = machine.Load(next.Store, keys)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	s.Machine.Replace(loaded)
-	s.largest = machine.Largest{} // its result may keep the old state in memory
-	s.Watch.Replaced()
-	if s.options.Installed != nil {
-		s.options.Installed(a.Index)
-	}
-	s.Data.Retire(old, s.options.Failed)
-	return nil
 }
 
 // loadKeys reads the keyspace of a store. revision is that of the store's applied record.

@@ -45,8 +45,7 @@ func (u *users) shut() {
 }
 
 // Retire makes every later call fail with ErrReplaced. It waits for running calls and open
-// cursors, and closes the store without a flush, because the store will not be opened again. An
-// open cursor ends at its next step.
+// cursors, and closes the store without a flush. An open cursor ends at its next step.
 func (s *Store) Retire() error {
 	s.die(ErrReplaced, false)
 	return s.abandon()

@@ -38,9 +38,12 @@ func (g group) set(file, value string) {
 }
 
 // member returns a member that runs in the group when it is started.
-func (g group) member() *member.Member {
+func (g group) member() *member.Member { return g.memberOf(member.Build(g.t)) }
+
+// memberOf is like member, for a binary that is built already.
+func (g group) memberOf(binary string) *member.Member {
 	script := filepath.Join(g.t.TempDir(), "etcd")
-	text := fmt.Appendf(nil, "#!/bin/sh\necho $$ >%q/cgroup.procs && exec %q \"$@\"\n", g.dir, member.Build(g.t))
+	text := fmt.Appendf(nil, "#!/bin/sh\necho $$ >%q/cgroup.procs && exec %q \"$@\"\n", g.dir, binary)
 	require.NoError(g.t, os.WriteFile(script, text, 0o700))
 	return member.Of(g.t, script)
 }

@@ -14,10 +14,22 @@ import (
 
 const keyBytes, perTxn = 2000, 100
 
+// caller is a client with the context for its calls.
+type caller struct {
+	*client.Client
+	ctx context.Context
+}
+
+func connect(ctx context.Context, t *testing.T, m *member.Member) caller {
+	c, err := client.New(ctx, client.Config{Endpoints: []string{m.Address()}})
+	require.NoError(t, err)
+	t.Cleanup(func() { c.Close() })
+	return caller{c, ctx}
+}
+
 // limited is a member with a memory limit, and its client.
 type limited struct {
-	*client.Client
-	ctx    context.Context
+	caller
 	group  group
 	member *member.Member
 }
@@ -30,20 +42,17 @@ func startLimited(t *testing.T, limit string) limited {
 	m.Start()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	c, err := client.New(ctx, client.Config{Endpoints: []string{m.Address()}})
-	require.NoError(t, err)
-	t.Cleanup(func() { c.Close() })
-	return limited{c, ctx, g, m}
+	return limited{connect(ctx, t, m), g, m}
 }
 
 // fill puts keys until the first error, and returns the number that it has put.
-func (l limited) fill(keys int, options ...client.OpOption) (n int, err error) {
+func (c caller) fill(keys int, options ...client.OpOption) (n int, err error) {
 	for ; n < keys; n += perTxn {
 		var puts []client.Op
 		for i := range perTxn {
 			puts = append(puts, client.OpPut(fmt.Sprintf("%0*d", keyBytes, n+i), "", options...))
 		}
-		if _, err := l.Txn().Then(puts...).Commit(l.ctx); err != nil {
+		if _, err := c.Txn().Then(puts...).Commit(c.ctx); err != nil {
 			return n, err
 		}
 	}

@@ -57,6 +57,7 @@ type Tally struct {
 	Changes       int // membership changes
 	Snapshots     int // installed snapshots
 	Interrupted   int // installs interrupted by a power cut
+	Restarts      int // installs that a restart has finished, for lack of memory
 	Compactions   int
 	Ended         int // expired leases
 	Renewals      int

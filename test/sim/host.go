@@ -13,6 +13,7 @@ import (
 	"etcd.alt/internal/lease"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
+	"etcd.alt/internal/state"
 	"etcd.alt/test/sim/disk"
 	"etcd.alt/test/sim/policy"
 )
@@ -114,13 +115,14 @@ func (h *host) start() {
 	h.disk.Inject(h.reads.inject())
 	rooms, err := opening{
 		fs: h.disk, begin: h.begin, sizes: h.c.sizes, kept: h.c.kept(),
-		fatal:   h.storeFailed,
-		sync:    h.sync,
-		hash:    h.hash,
-		inbox:   h.c.drawInbox(),
-		spare:   int64(h.life%3) << 12, // two starts of three insert most versions one at a time
-		users:   h.announce,
-		applied: h.takeApplied, installed: h.archiveInstalled,
+		fatal:    h.storeFailed,
+		sync:     h.sync,
+		hash:     h.hash,
+		inbox:    h.c.drawInbox(),
+		spare:    int64(h.life%3) << 12, // two starts of three insert most versions one at a time
+		restarts: (h.id+h.life)%3 == 0,
+		users:    h.announce,
+		applied:  h.takeApplied, installed: h.archiveInstalled,
 		leased: func(changes []lease.Change) { h.keeper.Apply(changes, h.c.clock.now) },
 	}.open()
 	h.disk.Inject(nil)
@@ -213,12 +215,19 @@ func (h *host) turn() {
 	}
 }
 
-// died handles a member that has stopped by itself. A removed member leaves the cluster. The
-// only other valid cause is a disk fault; then the disk is repaired and the member started
+// died handles a member that has stopped by itself. A removed member leaves the cluster, and one without memory for a snapshot
+// restarts. The only other valid cause is a disk fault; then the disk is repaired and the member started
 // again.
 func (h *host) died(err error) {
 	if errors.Is(err, replica.ErrRemoved) && (h.refusedByOthers || h.machine.View().Members.IsRemoved(h.id)) {
 		h.c.leave(h)
+		return
+	}
+	if h.damaged == "" && errors.Is(err, state.ErrRestart) {
+		h.c.say("host %d restarts to install a snapshot", h.id)
+		h.c.out.Restarts++
+		h.shutDown(true)
+		h.c.clock.after(h.c.between(time.Millisecond, time.Second), h.start)
 		return
 	}
 	if h.damaged == "" {
@@ -288,6 +297,11 @@ func (h *host) stop() {
 	if h.installing != nil {
 		h.core.InstallSnapshot(h.installing)
 	}
+	h.shutDown(false)
+}
+
+// shutDown closes the member and its files. failed means that its loop has ended with an error.
+func (h *host) shutDown(failed bool) {
 	h.up = false
 	h.life++
 	h.tables++ // closing flushes
@@ -295,7 +309,11 @@ func (h *host) stop() {
 		_ = h.archive.Write() // its disk may fail
 		h.archive.Close()
 	}
-	if err := errors.Join(h.core.Finish(false), h.close()); err != nil {
+	finished := h.core.Finish(failed)
+	if errors.Is(finished, state.ErrRestart) { // the next start finishes the install
+		finished = nil
+	}
+	if err := errors.Join(finished, h.close()); err != nil {
 		h.c.fail(fmt.Errorf("host %d: stop: %w", h.id, err))
 	}
 	h.held = nil

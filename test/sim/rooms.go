@@ -69,6 +69,8 @@ type opening struct {
 	inbox int
 	// spare is the memory for the load of an index in bytes; 0 for no limit.
 	spare int64
+	// restarts makes each snapshot install end with state.ErrRestart, unless the member is empty.
+	restarts bool
 }
 
 // keptEntryBytes is the data for each of the kept entries. With large values, a start keeps fewer entries.
@@ -86,6 +88,7 @@ func (o opening) open() (*rooms, error) {
 		},
 		CacheBytes: o.sizes.cache, Machine: machine.Options{MaxLearners: maxLearners, MinTTL: minTTL, OnAuthChange: o.users, Hash: o.hash},
 		SpareMemory:    func() int64 { return cmp.Or(o.spare, math.MaxInt64) },
+		FitsInMemory:   func(int64) bool { return !o.restarts },
 		Applied:        o.applied,
 		Installed:      o.installed,
 		OnLeaseChanges: o.leased, Watch: watch.Options{InboxBytes: o.inbox},
