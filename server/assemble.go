@@ -100,6 +100,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		Retained:       m.retained,
 		StateBytes:     func() int64 { return m.state.View().Keys.InUse },
 		ShortOfMemory:  m.shortOfMemory,
+		FreeMemory:     m.freeMemory,
 		Unbounded:      pbwire.TouchesMany,
 		Rest:           m.restSweep,
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),

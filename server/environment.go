@@ -26,6 +26,8 @@ type environment struct {
 	sending func(send func([]*raftpb.Message)) func([]*raftpb.Message)
 	// shortOfMemory is replica.Config.ShortOfMemory. It is nil for an embedded member.
 	shortOfMemory func() (usable int64, short bool)
+	// freeMemory is replica.Config.FreeMemory. It is nil for an embedded member.
+	freeMemory func() int64
 	// memory is service.Config.Memory. It is nil for an embedded member.
 	memory service.Memory
 	// fitsInMemory is state.Options.FitsInMemory. It is nil for an embedded member, because run does not restart that one.

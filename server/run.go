@@ -51,7 +51,7 @@ func runOnce(ctx context.Context, c *Config, logger *zap.Logger, environ []strin
 	limiter := memory.StartLimiter(logger)
 	defer limiter.Stop()
 	env := defaultEnvironment()
-	env.shortOfMemory, env.memory, env.fitsInMemory = limiter.Short, limiter, limiter.Fits
+	env.memory, env.shortOfMemory, env.freeMemory, env.fitsInMemory = limiter, limiter.Short, limiter.Free, limiter.Fits
 	env.govern = processors.NewGovernor().Rest
 	m, err := startIn(ctx, env, c, logger)
 	if errors.Is(err, state.ErrRestart) && !isUnclean(err) {

@@ -264,7 +264,7 @@ func (r *Core) takeResults() error {
 func (r *Core) stepMessages() error {
 	node := r.c.Node
 	for _, m := range r.in.messages {
-		if m.GetType() == raftpb.MsgApp && node.UnappliedBytes() > 2*maxLogBytes && r.gap.Load() > 0 {
+		if m.GetType() == raftpb.MsgApp && r.gap.Load() > 0 && node.UnappliedBytes() > r.mostUnapplied() {
 			continue // applying is too slow; the leader sends it again
 		}
 		if m.GetType() == raftpb.MsgSnap {
