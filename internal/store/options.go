@@ -83,8 +83,8 @@ type Options struct {
 const (
 	defaultMemTableBytes = 16 << 20
 
-	// defaultCacheBytes is small, because the engine subtracts its memtables from the cache. So only a new process uses a
-	// larger one, fills it with the scan of its start, and never returns that memory.
+	// defaultCacheBytes is small, because the load of the index fills the cache, and the C library keeps that memory. Under
+	// writes, more would gain little: the engine subtracts its memtables from the cache.
 	defaultCacheBytes = 4 << 20
 
 	// memTableStop is how many full memtables may add up before the engine stalls writes: one being written, one being
