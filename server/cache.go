@@ -42,3 +42,17 @@ func (v *cacheSize) String() string {
 	}
 	return (*size)(v).String()
 }
+
+// From ampleMemory on, the storage engine gets a block cache of ampleBlockCache. Compactions may read entries from it.
+const (
+	ampleMemory     = 1 << 30
+	ampleBlockCache = 32 << 20
+)
+
+// blockCacheBytes returns store.Options.CacheBytes for the bytes that the process may use, which are 0 if unknown.
+func blockCacheBytes(memory int64) int64 {
+	if cmp.Or(memory, assumedMemory) < ampleMemory {
+		return 0 // the small default
+	}
+	return ampleBlockCache
+}

@@ -30,3 +30,9 @@ func TestCacheBytes_FollowsTheMemoryUnlessItIsSet(t *testing.T) {
 func TestCacheBytes_AssumesAMemoryIfItIsUnknown(t *testing.T) {
 	require.EqualValues(t, 64<<20, Default().cacheLimit(func() int64 { return 0 }))
 }
+
+func TestBlockCacheBytes_IsSmallOnlyInASmallContainer(t *testing.T) {
+	for memory, want := range map[int64]int64{0: 32 << 20, 512 << 20: 0, 1 << 30: 32 << 20} {
+		require.Equal(t, want, blockCacheBytes(memory), memory)
+	}
+}

@@ -51,6 +51,7 @@ func (m *Member) openState(ctx context.Context) error {
 			Store: store.Options{
 				Logger:        storeLogger{m.logger.Named("store").Sugar()},
 				MemTableBytes: uint64(data.MemTable),
+				CacheBytes:    blockCacheBytes(memory.Usable()),
 				MaxOpenFiles:  m.listeners.shares.Tables,
 				OnFatal:       func(err error) { m.fail(fmt.Errorf("the store has failed: %w", err)) },
 				AroundCommit:  m.counts.AroundCommit,
