@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -120,7 +121,7 @@ func (h *host) start() {
 		hash:     h.hash,
 		inbox:    h.c.drawInbox(),
 		spare:    int64(h.life%3) << 12, // two starts of three insert most versions one at a time
-		restarts: (h.id+h.life)%3 == 0,
+		restarts: h.shortOfMemory(),
 		users:    h.announce,
 		applied:  h.takeApplied, installed: h.archiveInstalled,
 		leased: func(changes []lease.Change) { h.keeper.Apply(changes, h.c.clock.now) },
@@ -144,6 +145,8 @@ func (h *host) start() {
 		OnBecomeLeader: h.takesOver,
 		Retained:       h.retained,
 		StateBytes:     func() int64 { return h.machine.View().Keys.InUse },
+		ShortOfMemory:  func() (int64, bool) { return 0, h.shortOfMemory() },
+		FreeMemory:     h.freeMemory,
 		FirstRead:      h.id<<48 | h.life<<32,
 		RequestTicks:   requestTicks, RetryTicks: 5,
 	}, (*hostStages)(h))
@@ -154,6 +157,17 @@ func (h *host) start() {
 	h.attend = attendance{}
 	h.tickHub()
 	h.wake()
+}
+
+// shortOfMemory reports whether the member has no free memory, which is so after a third of its starts.
+func (h *host) shortOfMemory() bool { return (h.id+h.life)%3 == 0 }
+
+// freeMemory is replica.Config.FreeMemory.
+func (h *host) freeMemory() int64 {
+	if h.shortOfMemory() {
+		return 0
+	}
+	return math.MaxInt64
 }
 
 // refused handles a failed start. If an injected read failure has struck, the member is started again a
