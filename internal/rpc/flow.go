@@ -59,10 +59,20 @@ func (o *outbox) leaveRingsLocked() {
 
 // sentLocked records a DATA frame of n bytes.
 func (o *outbox) sentLocked(n int) {
-	o.wrote = true
 	o.window -= int64(n)
-	o.answers = min(o.answers+3, maxAnswers)
+	o.framedLocked(1)
+	o.allowLocked(3) // a PING, and a WINDOW_UPDATE for the stream and for the connection
 }
+
+// framedLocked records n HEADERS or DATA frames. If the client has cancelled their stream meanwhile, it may answer each
+// one with another RST_STREAM. Netty does that, and so grpc-java.
+func (o *outbox) framedLocked(n int) {
+	o.wrote = true
+	o.allowLocked(n)
+}
+
+// allowLocked lets the client send n more frames without a token.
+func (o *outbox) allowLocked(n int) { o.answers = min(o.answers+n, maxAnswers) }
 
 // queueLocked queues DATA of a call. The engine owns b from then on.
 func (c *Conn) queueLocked(call *Call, b []byte) {
@@ -221,7 +231,7 @@ func (c *Conn) endedLocked(call *Call, done bool) {
 		c.headersLocked(call.id, call.endBlock, true)
 	default:
 		o.out = appendFrameHeader(o.out, 0, http2.FrameData, http2.FlagDataEndStream, call.id)
-		o.wrote = true
+		o.framedLocked(1)
 	}
 	if !call.remoteEnded {
 		if call.m == nil {
@@ -248,7 +258,7 @@ func (c *Conn) headersLocked(id uint32, block []byte, end bool) {
 		block = append([]byte{hpackTableSize0}, block...)
 	}
 	o.out = appendHeaders(o.out, id, block, end)
-	o.wrote = true
+	o.framedLocked(1)
 }
 
 // resetFrameLocked writes RST_STREAM after the stream's other output. Nothing may follow a

@@ -27,8 +27,8 @@ type Limits struct {
 	// WINDOW_UPDATE, empty DATA, CONTINUATION, unknown types, frames for closed streams, and
 	// rapid resets of inline calls before their request. Each
 	// takes a token from a bucket of ControlBurst that gains ControlRate per second. Every
-	// handled call or stream message returns two. Sent DATA allows some PING and WINDOW_UPDATE
-	// frames for free, and an answer before the end of its request allows some DATA frames. So only
+	// handled call or stream message returns two. Sent frames allow some PING, WINDOW_UPDATE and
+	// RST_STREAM frames for free, and an answer before the end of its request allows some DATA frames. So only
 	// a flood empties the bucket. The connection then ends with ENHANCE_YOUR_CALM. The defaults are
 	// 10,000 and 1,000.
 	ControlBurst, ControlRate int

@@ -46,7 +46,7 @@ func (c *Conn) flood() error {
 }
 
 // floodLocked is like flood, but first uses up the free frames that the client is allowed in
-// response to DATA; see outbox.answers.
+// response to HEADERS and DATA; see outbox.answers.
 func (c *Conn) floodLocked() error {
 	if o := &c.mu.out; o.answers > 0 {
 		o.answers--

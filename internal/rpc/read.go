@@ -246,14 +246,13 @@ func (c *Conn) onReset(f *http2.RSTStreamFrame) error {
 	if f.StreamID > c.maxID {
 		return http2.ConnectionError(http2.ErrCodeProtocol)
 	}
-	if c.mayReset--; c.mayReset < 0 { // more resets than streams
-		c.mayReset = 0
-		if err := c.flood(); err != nil {
-			return err
-		}
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.mayReset > 0 {
+		c.mayReset--
+	} else if err := c.floodLocked(); err != nil { // more resets than streams
+		return err
+	}
 	call := c.mu.calls[f.StreamID]
 	if call == nil {
 		return nil // it has already ended

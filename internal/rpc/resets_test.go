@@ -114,3 +114,33 @@ func TestWeb_TheBodyOfAResetRequestIsNotEmpty(t *testing.T) {
 		require.False(t, <-empty)
 	}
 }
+
+// After it has cancelled a call, Netty answers each frame of the reply with another reset.
+func TestResets_ForLateFramesDoNotCount(t *testing.T) {
+	for name, request := range map[string][2]string{"reply": {"Echo", "x"}, "long reply": {"Echo", string(make([]byte, maxFrame))}, "error": {"Unknown", "x"}} {
+		t.Run(name, func(t *testing.T) {
+			const n = 100
+			p := rawDial(t, start(t, func(o *Options) { o.Limits.ControlBurst, o.Limits.ControlRate = 20, 1 }))
+			p.fr.WriteWindowUpdate(0, 1<<30)
+			var late []uint32
+			for id := uint32(1); id < 2*n; id += 2 {
+				p.call(id, request[0], request[1])
+				p.push()
+				p.until("the end of the answer", func(e event) bool {
+					if e.typ == http2.FrameHeaders || e.typ == http2.FrameData {
+						late = append(late, e.id)
+					}
+					return e.id == id && e.end
+				})
+			}
+			for id := uint32(1); id < 2*n; id += 2 {
+				p.fr.WriteRSTStream(id, http2.ErrCodeCancel)
+			}
+			for _, id := range late {
+				p.fr.WriteRSTStream(id, http2.ErrCodeStreamClosed)
+			}
+			p.push()
+			p.alive(2*n + 1)
+		})
+	}
+}

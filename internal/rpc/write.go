@@ -32,7 +32,7 @@ type outbox struct {
 	stalledAt   int64 // since when only the reserve blocks bulk; 0 if it does not
 	reserveOff  bool  // the reserve is released until the next WINDOW_UPDATE
 	wrote       bool  // HEADERS or DATA were sent since the client's last PING
-	answers     int   // WINDOW_UPDATE and PING frames that the client may send without a token
+	answers     int   // WINDOW_UPDATE, PING and RST_STREAM frames that the client may send without a token
 }
 
 func newOutbox() outbox {
