@@ -16,7 +16,7 @@ var ErrSizeMismatch = errors.New("rpc: message is not of the announced size")
 // SendSized sends a message of exactly size bytes that fill writes in pieces, so that it is
 // never completely in memory. After its first byte the message cannot be withdrawn. If fill
 // fails, or writes more or less, the stream is reset, and the client does not get the handler's
-// status.
+// status. After the deadline, the reset has the code CANCEL.
 func (s *Stream) SendSized(size int, fill func(w *SizedWriter) error) error {
 	var prefix [5]byte
 	binary.BigEndian.PutUint32(prefix[1:], uint32(size))
@@ -37,7 +37,11 @@ func (s *Stream) SendSized(size int, fill func(w *SizedWriter) error) error {
 	}
 	c := s.call.conn
 	c.mu.Lock()
-	c.resetLocked(s.call, http2.ErrCodeInternal, codes.Internal)
+	if s.call.expired() { // its context may end before the timer of the connection fires
+		c.expireLocked(s.call)
+	} else {
+		c.resetLocked(s.call, http2.ErrCodeInternal, codes.Internal)
+	}
 	c.flushLocked()
 	c.mu.Unlock()
 	return err

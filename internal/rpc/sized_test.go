@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+
+	"golang.org/x/net/http2"
 )
 
 // numbers returns a message without equal parts, which differs from that of each other seed.
@@ -49,4 +51,23 @@ func TestSendSized_CallsGetTheirOwnBytes(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Clients report INTERNAL_ERROR as a fault of the server, and CANCEL as their own deadline.
+func TestSendSized_IsCancelledAtTheDeadline(t *testing.T) {
+	h := start(t, func(o *Options) {
+		o.Methods = append(o.Methods, Method{Path: "/test.S/Late", Stream: func(_ context.Context, s *Stream) error {
+			return s.SendSized(1, func(*SizedWriter) error {
+				c := s.Conn()
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				s.call.deadline = c.s.now() // the timer of the connection has not fired yet
+				return context.DeadlineExceeded
+			})
+		}})
+	})
+	p := rawDial(t, h)
+	p.call(1, "Late", "x")
+	p.push()
+	p.wantReset(1, http2.ErrCodeCancel)
 }
