@@ -210,3 +210,28 @@ func TestRelay_LimitsTheQueueOfLargeAnswers(t *testing.T) {
 	r.wantList(queued)
 	require.Eventually(t, func() bool { return r.p.queued.Load() == maxQueued-1 }, time.Minute, time.Millisecond)
 }
+
+// A client in Rust reads an answer only while the program polls its future.
+func TestRelay_UnreadListDelaysNoOtherCall(t *testing.T) {
+	r := newRig(t)
+	value := strings.Repeat("v", 1<<20)
+	for _, key := range []string{"k1", "k2", "k3"} {
+		_, err := r.client(r.member).Put(r.ctx, key, value)
+		require.NoError(t, err)
+	}
+	conn := r.dial(r.proxy, grpc.WithInitialWindowSize(64<<10))
+	ctx, cancel := context.WithTimeout(r.ctx, 20*time.Second)
+	defer cancel()
+	for _, serializable := range []bool{false, true, true} { // the last answer may come from the cache
+		list, err := conn.NewStream(ctx, bidi, rangePath)
+		require.NoError(t, err)
+		require.NoError(t, list.SendMsg(&etcdserverpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Serializable: serializable}))
+		require.NoError(t, list.CloseSend())
+		_, err = list.Header()
+		require.NoError(t, err)
+		require.NoError(t, conn.Invoke(ctx, rangePath, &etcdserverpb.RangeRequest{Key: []byte("a")}, &etcdserverpb.RangeResponse{}))
+		var answer etcdserverpb.RangeResponse
+		require.NoError(t, list.RecvMsg(&answer))
+		require.Len(t, answer.Kvs, 3)
+	}
+}

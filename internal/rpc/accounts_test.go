@@ -17,12 +17,12 @@ func (c *Conn) account() string {
 	in, out := &c.mu.in, &c.mu.out
 	left := [...]int{
 		c.s.limits.ConnWindow - int(in.window+in.credit), int(in.partial), int(in.granted), len(c.mu.calls), c.mu.headers,
-		out.queued, out.streamed, c.mu.rooms[mainLane].promised + c.mu.rooms[writeLane].promised, len(c.mu.deadlines.h),
+		out.queued, out.streamed, out.queuedLarge, c.mu.rooms[mainLane].promised + c.mu.rooms[writeLane].promised + c.mu.rooms[largeLane].promised, len(c.mu.deadlines.h),
 	}
 	if left == [len(left)]int{} {
 		return ""
 	}
-	return fmt.Sprint("window, incomplete, granted, calls, headers, queued, streamed, promised, deadlines: ", left)
+	return fmt.Sprint("window, incomplete, granted, calls, headers, queued, streamed, large, promised, deadlines: ", left)
 }
 
 // When all calls have ended, in whatever way, the client may send as much as at first, and nothing is counted for them any more.
@@ -53,7 +53,7 @@ func TestConn_EndedCallsLeaveNothing(t *testing.T) {
 // anything sends calls of all kinds, with data that fits them or not, and resets all of them at the end.
 func (p *rawPeer) anything(r *rand.Rand) {
 	methods := []string{"Echo", "Size", "Keep", "Write", "Bidi", "Sum", "Pour", "Wait", "Nothing"}
-	messages := []string{"", "30000", "3 30000", string(make([]byte, 100)), string(make([]byte, 20_000)), string(make([]byte, 140_000))}
+	messages := []string{"", "30000", "300000", "3 30000", string(make([]byte, 100)), string(make([]byte, 20_000)), string(make([]byte, 140_000))}
 	next := uint32(1)
 	var rest [][]byte // of the messages, by call
 	for range 50 + r.IntN(100) {

@@ -69,6 +69,7 @@ type Call struct {
 	oneReply     bool // a web request that is not a stream: its queue counts as a reply
 	promised     int  // bytes reserved for its reply
 	waitsForRoom bool
+	large        bool // it is in largeLane; this does not change while it has a queue or a reservation
 	recvable     *sync.Cond
 	sendable     *sync.Cond
 	waits        []roomWait
@@ -273,6 +274,7 @@ func (call *Call) reply(m Message, b *Batch) {
 		return
 	}
 	call.sendHeadersLocked(nil)
+	c.chooseLaneLocked(call, n)
 	c.queueLocked(call, buf)
 	call.code = codes.OK
 	c.endLocked(call, []byte(okTrailers))
@@ -471,7 +473,7 @@ func (c *Conn) closeLocked(call *Call) {
 	}
 	c.ungrantLocked(call)
 	c.mu.in.lent -= call.lent
-	if len(c.mu.rooms[mainLane].waiting)+len(c.mu.rooms[writeLane].waiting) > 0 || call.promised > 0 {
+	if len(c.mu.rooms[mainLane].waiting)+len(c.mu.rooms[writeLane].waiting)+len(c.mu.rooms[largeLane].waiting) > 0 || call.promised > 0 {
 		c.leaveRoomsLocked(call)
 	}
 	for _, m := range call.inbox {

@@ -318,12 +318,6 @@ func (c *Conn) settle() error {
 	}
 }
 
-// roomLocked reports whether another handler of a lane may run: the replies that wait for the socket or for the client's
-// windows, plus the room reserved in the lane, do not exceed the limit WriteBuffer.
-func (c *Conn) roomLocked(l lane) bool {
-	return c.mu.out.replies()+c.mu.rooms[l].promised <= c.s.limits.WriteBuffer
-}
-
 // dieLocked ends the connection now. Reads then fail, and the writer and all goroutines that wait for room
 // are woken.
 func (c *Conn) dieLocked(err error) {

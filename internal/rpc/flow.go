@@ -97,6 +97,8 @@ func (o *outbox) countQueued(call *Call, n int) {
 	o.queued += n
 	if call.sendable != nil && !call.oneReply {
 		o.streamed += n
+	} else if call.large {
+		o.queuedLarge += n
 	}
 }
 

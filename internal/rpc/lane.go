@@ -9,14 +9,34 @@ type lane uint8
 const (
 	mainLane  lane = iota
 	writeLane      // see Method.Writes
+	largeLane      // calls of mainLane move here with a reply above largeReply
 	numLanes
 )
 
+const (
+	// largeReply is the size above which a reply delays only other large ones. A client may leave it unread while it waits for
+	// further calls, because it blocks only the window of its own stream.
+	largeReply = 256 << 10
+	// mostLargeWaiting is how many calls may wait for room in largeLane before no handler runs. Each one keeps its request.
+	mostLargeWaiting = 16
+)
+
 func (call *Call) lane() lane {
-	if call.m != nil && call.m.Writes {
+	switch {
+	case call.large:
+		return largeLane
+	case call.m != nil && call.m.Writes:
 		return writeLane
 	}
 	return mainLane
+}
+
+// laneFor returns the lane of a call for a reply of a size.
+func (call *Call) laneFor(size int) lane {
+	if l := call.lane(); l != mainLane || call.m == nil || size <= largeReply {
+		return l
+	}
+	return largeLane
 }
 
 // heldCalls has the complete calls of a lane that wait for their handler's turn.
@@ -48,7 +68,7 @@ func (c *Conn) ready(call *Call, bytes int64, room bool) {
 	}
 }
 
-// holds reports whether any lane has held calls.
+// holds reports whether any lane has held calls. largeLane never has any.
 func (c *Conn) holds() bool { return len(c.held[mainLane].calls)+len(c.held[writeLane].calls) > 0 }
 
 // sweepHeld removes calls that have ended before their turn.

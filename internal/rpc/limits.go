@@ -49,7 +49,8 @@ type Limits struct {
 	// WriteBuffer limits the replies that wait on a connection. Above the limit, no new handler
 	// runs. If the output that waits for the socket alone exceeds it, reading stops, too. Stream
 	// data that waits for the client's windows counts against StreamBuffer instead. WriteBuffer
-	// defaults to 1 MiB. Calls of a method with Method.Writes may reserve as much again.
+	// defaults to 1 MiB. Calls of a method with Method.Writes may reserve as much again. So may the
+	// replies of other gRPC calls above 256 KiB, which do not count for the rest; see largeLane.
 	WriteBuffer int
 	// StreamBuffer is how many bytes may wait on a Stream before Send blocks. The default is 64
 	// KiB.

@@ -22,6 +22,22 @@ type roomCall struct {
 	ready func()
 }
 
+// waiters returns about how many open calls wait.
+func (r *rooms) waiters() int { return len(r.waiting) - r.gone }
+
+// roomLocked reports whether another reply of a lane may be made: the replies that wait for the socket or for the client's
+// windows, plus the room reserved in the lane, do not exceed the limit WriteBuffer. The queues of largeLane count only there.
+func (c *Conn) roomLocked(l lane) bool {
+	used := c.mu.out.replies() + c.mu.rooms[l].promised
+	if l == largeLane {
+		return used <= c.s.limits.WriteBuffer
+	}
+	return used-c.mu.out.queuedLarge <= c.s.limits.WriteBuffer && c.mu.rooms[largeLane].waiters() <= mostLargeWaiting
+}
+
+// admitsLocked reports whether a call may reserve room in a lane without a wait.
+func (c *Conn) admitsLocked(l lane) bool { return len(c.mu.rooms[l].waiting) == 0 && c.roomLocked(l) }
+
 // ReserveReply reports whether a reply of about size bytes may be made now. If too many replies
 // wait for the client or are being made, it returns false, and ready is called when the reply may
 // be made, unless the call ends first. ready runs under the connection's lock, so it must only hand
@@ -34,19 +50,27 @@ func (call *Call) ReserveReply(size int, ready func()) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := &c.mu.rooms[call.lane()]
+	l := call.laneFor(size)
+	r := &c.mu.rooms[l]
 	switch {
 	case call.answered, call.closed, c.mu.dead, call.promised > 0:
 		return true
-	case len(r.waiting) == 0 && c.roomLocked(call.lane()):
+	case c.admitsLocked(l):
 		r.promised += size
-		call.promised = size
+		call.promised, call.large = size, l == largeLane
 		return true
 	case ready != nil:
-		call.waitsForRoom = true
+		call.waitsForRoom, call.large = true, l == largeLane
 		r.waiting = append(r.waiting, roomCall{call, size, ready})
 	}
 	return false
+}
+
+// chooseLaneLocked moves a call without a reservation to largeLane, if its reply belongs there and that lane has room.
+func (c *Conn) chooseLaneLocked(call *Call, size int) {
+	if call.promised == 0 && !call.waitsForRoom && call.laneFor(size) == largeLane {
+		call.large = c.admitsLocked(largeLane)
+	}
 }
 
 // madeLocked releases the room that a call has reserved for its reply. It is called when the call

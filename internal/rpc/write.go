@@ -29,6 +29,7 @@ type outbox struct {
 	gone        int   // about how many calls in small and bulk have ended
 	queued      int   // bytes in the calls' queues
 	streamed    int   // the part of queued that belongs to streams
+	queuedLarge int   // the part of queued that belongs to largeLane
 	stalledAt   int64 // since when only the reserve blocks bulk; 0 if it does not
 	reserveOff  bool  // the reserve is released until the next WINDOW_UPDATE
 	wrote       bool  // HEADERS or DATA were sent since the client's last PING
