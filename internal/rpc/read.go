@@ -65,6 +65,7 @@ func (c *Conn) readFrames() error {
 			c.goAway(http2.ErrCodeFrameSize, "")
 		case errors.As(err, new(calmDown)):
 			c.goAway(http2.ErrCodeEnhanceYourCalm, err.Error())
+			c.s.refused(c.RemoteAddr(), "", fmt.Errorf("sent GOAWAY with ENHANCE_YOUR_CALM: %w", err))
 		}
 		return err
 	}

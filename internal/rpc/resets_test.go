@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"testing"
@@ -74,7 +75,8 @@ func TestResets_CallsAtTheirDeadlineDoNotCount(t *testing.T) {
 }
 
 func TestResets_MoreThanStreamsAreAFlood(t *testing.T) {
-	h := start(t, func(o *Options) { o.Limits.ControlBurst, o.Limits.ControlRate = 50, 1 })
+	var refused refusals
+	h := start(t, func(o *Options) { o.Limits.ControlBurst, o.Limits.ControlRate, o.Refused = 50, 1, refused.note })
 	p := rawDial(t, h)
 	p.alive(1)
 	for range 100 {
@@ -82,6 +84,7 @@ func TestResets_MoreThanStreamsAreAFlood(t *testing.T) {
 	}
 	p.push()
 	p.wantGoAway(http2.ErrCodeEnhanceYourCalm, "too_many_control_frames")
+	eventually(t, "the end is reported", func() bool { _, err := refused.last(); return errors.Is(err, calmDown("too_many_control_frames")) })
 }
 
 // A bucket is full after ten seconds, whatever its rate.

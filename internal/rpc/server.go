@@ -76,6 +76,7 @@ type Options struct {
 	Trace func(EndedCall)
 	// Refused, if set, is called for each connection that is closed before it is served: there
 	// are too many, its TLS handshake failed, or it uses no protocol of its listener.
+	// It is also called if a connection is closed for too many PINGs, resets or other frames.
 	// serverName is the name that a TLS client has requested. It must not block.
 	Refused listen.Refused
 	// Logger gets a few lines about listeners, never one per request. It may be nil.
@@ -243,7 +244,7 @@ func (s *Server) start(nc net.Conn, p port) {
 	go s.routineConn(nc, p)
 }
 
-// refused reports a connection that is not served.
+// refused reports a connection that is not served, or not any more.
 func (s *Server) refused(remote net.Addr, serverName string, err error) {
 	if s.opt.Refused != nil {
 		s.opt.Refused(remote, serverName, err)
