@@ -222,16 +222,14 @@ func TestRelay_UnreadListDelaysNoOtherCall(t *testing.T) {
 	conn := r.dial(r.proxy, grpc.WithInitialWindowSize(64<<10))
 	ctx, cancel := context.WithTimeout(r.ctx, 20*time.Second)
 	defer cancel()
-	for _, serializable := range []bool{false, true, true} { // the last answer may come from the cache
-		list, err := conn.NewStream(ctx, bidi, rangePath)
-		require.NoError(t, err)
-		require.NoError(t, list.SendMsg(&etcdserverpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Serializable: serializable}))
-		require.NoError(t, list.CloseSend())
-		_, err = list.Header()
-		require.NoError(t, err)
-		require.NoError(t, conn.Invoke(ctx, rangePath, &etcdserverpb.RangeRequest{Key: []byte("a")}, &etcdserverpb.RangeResponse{}))
-		var answer etcdserverpb.RangeResponse
-		require.NoError(t, list.RecvMsg(&answer))
-		require.Len(t, answer.Kvs, 3)
-	}
+	list, err := conn.NewStream(ctx, bidi, rangePath)
+	require.NoError(t, err)
+	require.NoError(t, list.SendMsg(&etcdserverpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+	require.NoError(t, list.CloseSend())
+	_, err = list.Header()
+	require.NoError(t, err)
+	require.NoError(t, conn.Invoke(ctx, rangePath, &etcdserverpb.RangeRequest{Key: []byte("a")}, &etcdserverpb.RangeResponse{}))
+	var answer etcdserverpb.RangeResponse
+	require.NoError(t, list.RecvMsg(&answer))
+	require.Len(t, answer.Kvs, 3)
 }

@@ -302,12 +302,12 @@ func (call *Call) replyNowLocked(m Message, n int) bool {
 			return false
 		}
 		call.headersSent = true
-		o.framedLocked(1)
+		o.framedLocked()
 	}
 	o.out = appendFrameHeader(o.out, len(okTrailers), http2.FrameHeaders, http2.FlagHeadersEndHeaders|http2.FlagHeadersEndStream, call.id)
 	o.out = append(o.out, okTrailers...)
 	o.sentLocked(n + 5)
-	o.framedLocked(1)
+	o.framedLocked()
 	call.sendWindow -= int64(n + 5)
 	if !call.remoteEnded {
 		c.resetFrameLocked(call.id, http2.ErrCodeNo)

@@ -27,8 +27,9 @@
 //   - The memory that a client can make a connection use is bounded: see Limits. If
 //     more than Limits.WriteBuffer of replies wait, no new handler runs. If more than
 //     that waits for the socket, reading stops. Each stream has its own bound, so
-//     unread streams do not block the other calls. Replies of Options.Web over HTTP/2
-//     count as those of gRPC calls, until a flush shows that they are streams.
+//     unread streams do not block the other calls. The replies in largeLane share
+//     another one. Replies of Options.Web over HTTP/2 count as small ones of gRPC
+//     calls, until a flush shows that they are streams.
 //   - The receive window of the connection is credited when a message has been
 //     handled. Bytes of an incomplete message count against Limits.PartialBytes
 //     instead, so that large messages that arrive interleaved cannot block each other.

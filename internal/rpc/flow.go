@@ -60,15 +60,15 @@ func (o *outbox) leaveRingsLocked() {
 // sentLocked records a DATA frame of n bytes.
 func (o *outbox) sentLocked(n int) {
 	o.window -= int64(n)
-	o.framedLocked(1)
+	o.framedLocked()
 	o.allowLocked(3) // a PING, and a WINDOW_UPDATE for the stream and for the connection
 }
 
-// framedLocked records n HEADERS or DATA frames. If the client has cancelled their stream meanwhile, it may answer each
-// one with another RST_STREAM. Netty does that, and so grpc-java.
-func (o *outbox) framedLocked(n int) {
+// framedLocked records a HEADERS or DATA frame. If the client has cancelled its stream meanwhile, it may answer the
+// frame with another RST_STREAM. Netty does that, and so grpc-java.
+func (o *outbox) framedLocked() {
 	o.wrote = true
-	o.allowLocked(n)
+	o.allowLocked(1)
 }
 
 // allowLocked lets the client send n more frames without a token.
@@ -233,7 +233,7 @@ func (c *Conn) endedLocked(call *Call, done bool) {
 		c.headersLocked(call.id, call.endBlock, true)
 	default:
 		o.out = appendFrameHeader(o.out, 0, http2.FrameData, http2.FlagDataEndStream, call.id)
-		o.framedLocked(1)
+		o.framedLocked()
 	}
 	if !call.remoteEnded {
 		if call.m == nil {
@@ -260,7 +260,7 @@ func (c *Conn) headersLocked(id uint32, block []byte, end bool) {
 		block = append([]byte{hpackTableSize0}, block...)
 	}
 	o.out = appendHeaders(o.out, id, block, end)
-	o.framedLocked(1)
+	o.framedLocked()
 }
 
 // resetFrameLocked writes RST_STREAM after the stream's other output. Nothing may follow a

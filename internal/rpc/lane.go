@@ -14,8 +14,8 @@ const (
 )
 
 const (
-	// largeReply is the size above which a reply delays only other large ones. A client may leave it unread while it waits for
-	// further calls, because it blocks only the window of its own stream.
+	// largeReply is the size above which a reply may use largeLane, where it delays only other large replies. A client may leave
+	// it unread and wait for further calls, because it blocks only the window of its own stream.
 	largeReply = 256 << 10
 	// mostLargeWaiting is how many calls may wait for room in largeLane before no handler runs. Each one keeps its request.
 	mostLargeWaiting = 16

@@ -74,16 +74,23 @@ func TestLargeLane_FewReservationsDelayNoCall(t *testing.T) {
 	require.EqualValues(t, 1, admitted.Load())
 }
 
-func TestLargeLane_AResetAdmitsTheNextReply(t *testing.T) {
+func TestLargeLane_AResetAdmitsTheWaitersOfAllLanes(t *testing.T) {
 	h, p := dialWithSmallWindows(t)
 	p.call(1, "Size", strconv.Itoa(unreadBytes))
-	p.call(3, "Keep", "x")
-	p.push()
-	var admitted atomic.Bool
-	require.False(t, (<-h.kept).ReserveReply(unreadBytes, func() { admitted.Store(true) }))
+	var calls []*Call
+	for i := range uint32(mostLargeWaiting + 2) {
+		p.call(2*i+3, "Keep", "x")
+		p.push()
+		calls = append(calls, <-h.kept)
+	}
 	p.until("its first bytes", func(e event) bool { return e.typ == http2.FrameData })
 	p.quiet()
+	var admitted atomic.Int32
+	for _, call := range calls[1:] {
+		require.False(t, call.ReserveReply(unreadBytes, func() { admitted.Add(1) }))
+	}
+	require.False(t, calls[0].ReserveReply(1000, func() { admitted.Add(1) }))
 	p.fr.WriteRSTStream(1, http2.ErrCodeCancel)
 	p.push()
-	eventually(t, "the waiting call has room", admitted.Load)
+	eventually(t, "a large and the small call have room", func() bool { return admitted.Load() == 2 })
 }

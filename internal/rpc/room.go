@@ -100,9 +100,9 @@ func (c *Conn) leaveRoomsLocked(call *Call) {
 
 // giveRoomLocked calls the waiting callbacks, as far as there is room.
 func (c *Conn) giveRoomLocked() {
-	for l := range numLanes {
-		c.giveLaneRoomLocked(l)
-	}
+	c.giveLaneRoomLocked(largeLane) // first, because its waiters can block the other lanes
+	c.giveLaneRoomLocked(mainLane)
+	c.giveLaneRoomLocked(writeLane)
 }
 
 func (c *Conn) giveLaneRoomLocked(l lane) {
