@@ -16,7 +16,7 @@ func (c *Conn) account() string {
 	defer c.mu.Unlock()
 	in, out := &c.mu.in, &c.mu.out
 	left := [...]int{
-		c.s.limits.ConnWindow - int(in.window+in.credit), int(in.partial), int(in.granted), len(c.mu.calls), c.mu.headers,
+		c.s.limits.ConnWindow - int(in.window+in.credit), int(in.partial), int(in.grants.bytes), len(c.mu.calls), c.mu.headers,
 		out.queued, out.streamed, out.queuedLarge, c.mu.rooms[mainLane].promised + c.mu.rooms[writeLane].promised + c.mu.rooms[largeLane].promised, len(c.mu.deadlines.h),
 	}
 	if left == [len(left)]int{} {

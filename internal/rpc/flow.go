@@ -291,10 +291,8 @@ type inbound struct {
 	window  int64 // how much the client may still send
 	credit  int64 // bytes to credit; negative after an early credit
 	partial int64 // bytes of incomplete messages, credited early
-	granted int64 // stream windows granted beyond the initial one
 	lent    int64 // the sum of Call.lent
-	waiting []*Call
-	gone    int // about how many calls in waiting have ended
+	grants  grants
 
 	resets [64]uint32 // the last streams that were reset: late frames for them are not an error
 	nreset int
@@ -368,12 +366,15 @@ func (c *Conn) lendWindowLocked(call *Call) int64 {
 // partialLocked counts n bytes of an incomplete message. The connection is credited at once, so
 // that large messages that arrive together cannot use up its window and block each other.
 // partialLocked returns false if the incomplete messages exceed PartialBytes, except that a message
-// that got its window from grantLocked may always complete.
+// with a grant may always complete.
 func (c *Conn) partialLocked(call *Call, n int64) bool {
 	in := &c.mu.in
 	in.partial += n
 	call.early += n
 	c.creditLocked(n)
+	if call.granted > 0 {
+		in.grants.movedAt = c.burstAt
+	}
 	return call.granted > 0 || in.partial <= int64(c.s.limits.PartialBytes)
 }
 
@@ -385,57 +386,4 @@ func (c *Conn) completeLocked(call *Call) {
 	in.credit -= call.early
 	call.early = 0
 	c.ungrantLocked(call)
-}
-
-// grantLocked opens the stream's window for the rest of an accepted message. If the grants would
-// exceed half of PartialBytes, the call waits until other messages are complete.
-func (c *Conn) grantLocked(call *Call, rest int64) {
-	// Grant one extra byte: some clients do not even send END_STREAM while the stream's window is
-	// zero.
-	need := rest + 1 - call.recvWindow
-	if need <= 0 {
-		return
-	}
-	call.wants = need
-	in := &c.mu.in
-	in.waiting = append(in.waiting, call)
-	c.grantNextLocked()
-}
-
-func (c *Conn) grantNextLocked() {
-	in := &c.mu.in
-	for len(in.waiting) > 0 {
-		call := in.waiting[0]
-		if !call.closed && call.wants > 0 {
-			if in.granted > 0 && in.granted+call.wants > int64(c.s.limits.PartialBytes)/2 {
-				return
-			}
-			in.granted += call.wants
-			call.granted = call.wants
-			call.recvWindow += call.wants
-			c.mu.out.ctl = appendWindowUpdate(c.mu.out.ctl, call.id, call.wants)
-			call.wants = 0
-		} else {
-			in.gone = max(in.gone-1, 0)
-		}
-		in.waiting[0] = nil
-		in.waiting = in.waiting[1:]
-	}
-}
-
-// ungrantLocked releases a call's window grant, so that waiting calls can get theirs.
-func (c *Conn) ungrantLocked(call *Call) {
-	if in := &c.mu.in; call.wants > 0 {
-		call.wants = 0
-		if in.gone++; in.gone > max(fewGone, len(in.waiting)/2) {
-			in.waiting = slices.DeleteFunc(in.waiting, func(one *Call) bool { return one.wants == 0 })
-			in.gone = 0
-		}
-	}
-	if call.granted == 0 {
-		return
-	}
-	c.mu.in.granted -= call.granted
-	call.granted = 0
-	c.grantNextLocked()
 }

@@ -150,7 +150,7 @@ func TestEndedCalls_LeaveTheGrantQueue(t *testing.T) {
 	eventually(t, "all are over", func() bool { return h.openCalls() == 2 })
 	c := h.theConn()
 	c.mu.Lock()
-	left := len(c.mu.in.waiting)
+	left := len(c.mu.in.grants.waiting)
 	c.mu.Unlock()
 	if left > 1000 {
 		t.Errorf("%d of %d calls that are over are kept in the queue of grants", left, calls)

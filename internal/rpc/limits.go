@@ -70,7 +70,8 @@ type Limits struct {
 	StreamWindow int
 	// PartialBytes limits the bytes of incomplete messages per connection. The call that exceeds it
 	// fails with ResourceExhausted. Window grants beyond StreamWindow total at most half of it,
-	// unless a single message needs more. A message with a grant may always complete. The default
+	// unless a single message needs more. A message with a grant may always complete. If those messages
+	// stall, the others get their windows without a grant. The default
 	// is 64 MiB, enough for about 1,000 requests that each fill the default StreamWindow.
 	PartialBytes int
 	// PingInterval is the minimum time between a client's PINGs while a stream is open and the

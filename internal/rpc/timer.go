@@ -8,7 +8,7 @@ import (
 )
 
 // A connection has one timer for all its deadlines: to expire calls, to check a silent client,
-// to end a drain, to release the reserve, to acknowledge a PING, and to free buffers. The timer is
+// to end a drain, to release the reserve, to check the grants, to acknowledge a PING, and to free buffers. The timer is
 // set to the earliest of them, and onTimer checks all.
 
 const (
@@ -54,6 +54,7 @@ func (c *Conn) onTimer() {
 		return // the rest concerns the network
 	}
 	c.keepaliveLocked(now)
+	c.checkGrantsLocked(now)
 	o := &c.mu.out
 	if o.stalledAt != 0 && !o.reserveOff {
 		if t := o.stalledAt + int64(reserveStall); now >= t {
