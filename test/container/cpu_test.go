@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,14 +17,15 @@ import (
 func (g group) periods() (all, throttled int) {
 	text, err := os.ReadFile(filepath.Join(g.dir, "cpu.stat"))
 	require.NoError(g.t, err)
-	_, err = fmt.Sscanf(string(text), "nr_periods %d\nnr_throttled %d", &all, &throttled)
+	_, counts, _ := strings.Cut(string(text), "nr_periods ")
+	_, err = fmt.Sscanf(counts, "%d\nnr_throttled %d", &all, &throttled)
 	require.NoError(g.t, err)
 	return all, throttled
 }
 
 func TestMember_HashesWithinItsCPULimit(t *testing.T) {
 	g := newGroup(t, "cpu")
-	g.set("cpu.cfs_quota_us", "20000")
+	g.limitCPU(20 * time.Millisecond)
 	m := g.member()
 	m.Args("--bcrypt-cost=8")
 	m.Start()

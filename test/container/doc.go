@@ -1,3 +1,3 @@
-// Package container tests a member under a memory or CPU limit of the kernel. The tests create a control group below their own.
-// That needs root and cgroup v1; otherwise they are skipped.
+// Package container tests a member under a memory or CPU limit of the kernel. The tests create a control group of cgroup v1 or v2.
+// Without the permission for that, they are skipped.
 package container

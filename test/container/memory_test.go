@@ -36,8 +36,7 @@ type limited struct {
 
 func startLimited(t *testing.T, limit string) limited {
 	g := newGroup(t, "memory")
-	g.set("memory.limit_in_bytes", limit)
-	g.set("memory.swappiness", "0")
+	g.limitMemory(limit)
 	m := g.member()
 	m.Start()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -62,7 +61,7 @@ func (c caller) fill(keys int, options ...client.OpOption) (n int, err error) {
 // restart kills the member, starts it with a limit, and returns the number of its keys.
 func (l limited) restart(t *testing.T, limit string) int {
 	l.member.Kill()
-	l.group.set("memory.limit_in_bytes", limit)
+	l.group.limitMemory(limit)
 	l.member.Start()
 	got, err := l.Get(l.ctx, "0", client.WithPrefix(), client.WithCountOnly())
 	require.NoError(t, err)

@@ -18,7 +18,6 @@ import (
 func TestFollower_SurvivesASnapshot(t *testing.T) {
 	const keys, missed = 80_000, 40_000
 	g, binary := newGroup(t, "memory"), member.Build(t)
-	g.set("memory.swappiness", "0")
 	first, second, follower := member.Of(t, binary), member.Of(t, binary), g.memberOf(binary)
 	var initial []string
 	all := []*member.Member{first, second, follower}
@@ -51,7 +50,7 @@ func TestFollower_SurvivesASnapshot(t *testing.T) {
 	follower.Stop()
 	_, err = writer.fill(missed)
 	require.NoError(t, err)
-	g.set("memory.limit_in_bytes", "352M")
+	g.limitMemory("352M")
 	follower.Start()
 	requireAllVersions(keys + missed)
 	require.Contains(t, follower.Log(), "restarting to install a snapshot")
