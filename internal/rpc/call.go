@@ -37,6 +37,8 @@ type Call struct {
 	body     int64 // bytes of DATA so far, to check content-length
 	owed     int64 // bytes to credit when the inline handler has run
 
+	askedForGrant bool // grants.waiting may refer to it, also after its end
+
 	// conn.mu guards all fields from here on.
 	answered    bool // its outcome is decided: a reply, a failure, the deadline, a reset or a disconnect
 	closed      bool // removed from conn.calls

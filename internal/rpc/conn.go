@@ -299,6 +299,7 @@ func (c *Conn) settle() error {
 		c.flushLocked()
 		for c.mu.out.backlog() > c.s.limits.WriteBuffer && !c.mu.dead {
 			c.room.Wait()
+			c.mu.in.grants.movedAt = c.s.now()
 		}
 		if c.mu.dead || c.mu.closing {
 			err := c.mu.err

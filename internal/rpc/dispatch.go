@@ -43,7 +43,7 @@ const (
 
 // recycle stores a call for reuse if it ended without being kept and without a context.
 func (c *Conn) recycle(call *Call) {
-	if call.kept || call.inRing || call.ctx != nil || len(c.free) >= maxFree {
+	if call.kept || call.inRing || call.askedForGrant || call.ctx != nil || len(c.free) >= maxFree {
 		return
 	}
 	own, buf := call.own, call.asm.buf[:0]

@@ -324,6 +324,9 @@ func (c *Conn) creditLocked(n int64) {
 	in.credit += n
 	if in.credit >= int64(c.s.limits.ConnWindow)/4 {
 		c.mu.out.ctl = appendWindowUpdate(c.mu.out.ctl, 0, in.credit)
+		if in.window < maxFrame {
+			in.grants.movedAt = c.s.now()
+		}
 		in.window += in.credit
 		in.credit = 0
 	}
@@ -372,7 +375,7 @@ func (c *Conn) partialLocked(call *Call, n int64) bool {
 	in.partial += n
 	call.early += n
 	c.creditLocked(n)
-	if call.granted > 0 {
+	if call.granted > 0 || call.wants > 0 {
 		in.grants.movedAt = c.burstAt
 	}
 	return call.granted > 0 || in.partial <= int64(c.s.limits.PartialBytes)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A message above the initial window of its stream needs a grant: a window for its rest, which it may always fill. The grants of a
-// connection total half of PartialBytes, so that many large messages arrive one after the other.
+// A message above the initial window of its stream needs a grant: a window for its rest, which it may always fill. The granted messages
+// of a connection total half of PartialBytes, so that many large messages arrive one after the other.
 //
 // A proxy cannot always follow that order. The data of the waiting streams may fill its buffers, and then the data of the
 // granted ones never reaches it. So if the granted messages stall, all streams get their windows, and PartialBytes decides.
@@ -20,8 +20,8 @@ type grants struct {
 	waiting []*Call
 	gone    int // about how many calls in waiting have ended
 
-	movedAt int64 // when a grant was made, or its message got bytes
-	stalled bool  // no call waits, until all grants have ended
+	movedAt int64 // when a grant was made, a granted or waiting message got bytes, or the client was last kept from sending
+	stalled bool  // no call waits or gets a grant, until the present grants have ended
 }
 
 // grantLocked opens the stream's window for the rest of an accepted message, or lets the call wait for a grant.
@@ -32,7 +32,7 @@ func (c *Conn) grantLocked(call *Call, rest int64) {
 	if need <= 0 {
 		return
 	}
-	call.wants = need
+	call.wants, call.askedForGrant = need, true
 	g := &c.mu.in.grants
 	g.waiting = append(g.waiting, call)
 	c.grantNextLocked()
@@ -43,14 +43,16 @@ func (c *Conn) grantNextLocked() {
 	g := &c.mu.in.grants
 	for ; len(g.waiting) > 0; g.waiting[0], g.waiting = nil, g.waiting[1:] {
 		call := g.waiting[0]
+		size := call.early + call.recvWindow + call.wants // the whole message, because a grant exempts all of it from PartialBytes
 		switch {
 		case call.closed || call.wants == 0:
 			g.gone = max(g.gone-1, 0)
 			continue
-		case g.bytes == 0 || g.bytes+call.wants <= int64(c.s.limits.PartialBytes)/2:
-			g.bytes += call.wants
-			call.granted, g.movedAt = call.wants, c.s.now()
-		case !g.stalled:
+		case g.stalled:
+		case g.bytes == 0 || g.bytes+size <= int64(c.s.limits.PartialBytes)/2:
+			g.bytes += size
+			call.granted, g.movedAt = size, c.s.now()
+		default:
 			c.wakeAtLocked(g.movedAt + int64(grantStall))
 			return
 		}

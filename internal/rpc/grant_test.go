@@ -9,7 +9,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// uploads is a peer with room for one grant, and for two of its messages.
+// uploads is a peer with room for the grants of one and a half of its requests, and for the bytes of almost three.
 type uploads struct {
 	*rawPeer
 	conn    *Conn
@@ -20,7 +20,7 @@ type uploads struct {
 const firstPiece = 1000
 
 func newUploads(t *testing.T) uploads {
-	h := start(t, func(o *Options) { o.Limits.PartialBytes, o.Limits.PingInterval = 500_000, 1 })
+	h := start(t, func(o *Options) { o.Limits.PartialBytes, o.Limits.PingInterval = 600_000, 1 })
 	p := rawDial(t, h, window(1<<30))
 	p.fr.WriteWindowUpdate(0, 1<<30)
 	p.alive(1)
@@ -50,13 +50,14 @@ func TestGrants_AStallOpensAllWindows(t *testing.T) {
 	u.begin(5)
 	u.awaitWindow(5)
 	u.finish(5)
-	u.begin(7)
+	u.headers(7, "Echo", false)
+	u.data(7, message(strings.Repeat("w", 90_000))[:firstPiece], false) // it would fit beside the first grant
+	u.push()
 	u.awaitWindow(7)
-	u.finish(7)
 	u.finish(3)
 	u.conn.mu.Lock()
 	defer u.conn.mu.Unlock()
-	require.False(t, u.conn.mu.in.grants.stalled, "after the last grant")
+	require.False(t, u.conn.mu.in.grants.stalled, "a later request has prolonged the stall")
 }
 
 func TestGrants_WithoutAGrantARequestMayBeRefused(t *testing.T) {
@@ -101,4 +102,36 @@ func TestGrants_OnlyASilentClientStalls(t *testing.T) {
 			require.Equal(t, c.stalled, len(in.grants.waiting) == 0)
 		})
 	}
+}
+
+// On a slow link, a client may need long for the first pieces of all requests.
+func TestGrants_BytesOfAWaitingRequestAreProgress(t *testing.T) {
+	u := newUploads(t)
+	u.begin(3)
+	u.begin(5)
+	u.quiet()
+	sent := u.conn.s.now()
+	u.data(5, []byte("w"), false)
+	u.quiet()
+	u.conn.mu.Lock()
+	defer u.conn.mu.Unlock()
+	require.True(t, u.conn.mu.in.grants.movedAt >= sent || u.conn.mu.in.grants.stalled) // a slow machine may have stalled already
+}
+
+// Each of these requests needs a window of one more byte.
+func TestGrants_SmallOnesDoNotLiftTheLimit(t *testing.T) {
+	const calls = 30
+	u := newUploads(t)
+	request := message(strings.Repeat("w", u.conn.s.limits.StreamWindow-5))
+	for id := uint32(3); id < 3+2*calls; id += 2 {
+		u.headers(id, "Echo", false)
+		u.data(id, request[:5], false)
+	}
+	for id := uint32(3); id < 3+2*calls; id += 2 {
+		u.data(id, request[5:len(request)-1], false)
+	}
+	u.quiet()
+	u.conn.mu.Lock()
+	defer u.conn.mu.Unlock()
+	require.LessOrEqual(t, int(u.conn.mu.in.partial), u.conn.s.limits.PartialBytes*3/2)
 }

@@ -127,7 +127,11 @@ func TestEndedCalls_LeaveTheGrantQueue(t *testing.T) {
 		p.headers(id, "Echo", false)
 		p.data(id, large, false) // the second waits for the first
 	}
-	p.push()
+	p.quiet()
+	c := h.theConn()
+	c.mu.Lock()
+	c.mu.in.grants.movedAt, c.mu.in.grants.stalled = c.s.now()+int64(time.Hour), false // a stall would empty the queue
+	c.mu.Unlock()
 	go func() {
 		for {
 			if _, err := p.next(); err != nil {
@@ -148,7 +152,6 @@ func TestEndedCalls_LeaveTheGrantQueue(t *testing.T) {
 		}
 	}
 	eventually(t, "all are over", func() bool { return h.openCalls() == 2 })
-	c := h.theConn()
 	c.mu.Lock()
 	left := len(c.mu.in.grants.waiting)
 	c.mu.Unlock()

@@ -69,10 +69,9 @@ type Limits struct {
 	// after the length prefix of a message has been accepted, or while Options.Web reads a body. The default is 64 KiB.
 	StreamWindow int
 	// PartialBytes limits the bytes of incomplete messages per connection. The call that exceeds it
-	// fails with ResourceExhausted. Window grants beyond StreamWindow total at most half of it,
-	// unless a single message needs more. A message with a grant may always complete. If those messages
-	// stall, the others get their windows without a grant. The default
-	// is 64 MiB, enough for about 1,000 requests that each fill the default StreamWindow.
+	// fails with ResourceExhausted. Messages above StreamWindow wait for a grant, with which they may always complete.
+	// Granted messages total at most half of PartialBytes, unless a single one needs more. If they stall, the others
+	// get their windows without a grant. The default is 64 MiB, enough for about 1,000 requests that each fill the default StreamWindow.
 	PartialBytes int
 	// PingInterval is the minimum time between a client's PINGs while a stream is open and the
 	// server sends no HEADERS or DATA. PingIdleInterval is the same without an open stream. The
