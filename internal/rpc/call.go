@@ -164,11 +164,13 @@ func (call *Call) Shard() uint32 { return call.conn.shard }
 func (call *Call) Finished() bool {
 	call.conn.mu.Lock()
 	defer call.conn.mu.Unlock()
-	return call.answered || call.closed || call.expired()
+	return call.answered || call.closed || call.expiredLocked()
 }
 
-// expired reports whether the deadline has passed. The caller holds the lock.
-func (call *Call) expired() bool { return call.deadline != 0 && call.conn.s.now() >= call.deadline }
+// expiredLocked reports whether the deadline has passed.
+func (call *Call) expiredLocked() bool {
+	return call.deadline != 0 && call.conn.s.now() >= call.deadline
+}
 
 // Payload returns the request message. It is valid until the handler returns; see KeepPayload.
 func (call *Call) Payload() []byte { return call.payload }

@@ -48,7 +48,7 @@ func (c *Conn) grantNextLocked() {
 		case call.closed || call.wants == 0:
 			g.gone = max(g.gone-1, 0)
 			continue
-		case g.stalled:
+		case g.stalled: // a window without a grant
 		case g.bytes == 0 || g.bytes+size <= int64(c.s.limits.PartialBytes)/2:
 			g.bytes += size
 			call.granted, g.movedAt = size, c.s.now()

@@ -37,7 +37,7 @@ func (s *Stream) SendSized(size int, fill func(w *SizedWriter) error) error {
 	}
 	c := s.call.conn
 	c.mu.Lock()
-	if s.call.expired() { // its context may end before the timer of the connection fires
+	if s.call.expiredLocked() { // its context may end before the timer of the connection fires
 		c.expireLocked(s.call)
 	} else {
 		c.resetLocked(s.call, http2.ErrCodeInternal, codes.Internal)
