@@ -257,3 +257,26 @@ func TestStopRecv(t *testing.T) {
 	p.wantStatus(1, "0")
 	p.alive(3)
 }
+
+// Between a WINDOW_UPDATE and the next write, a stream has both queued bytes and an open window.
+func TestOffer_DoesNotOvertakeQueuedBytes(t *testing.T) {
+	first, second := message("first"), message("second")
+	h := start(t, func(o *Options) {
+		o.Methods = append(o.Methods, Method{Path: "/test.S/Two", Stream: func(_ context.Context, s *Stream) error {
+			c := s.Conn()
+			s.Offer(first, 1, 1000)
+			c.mu.Lock()
+			s.call.sendWindow = 1000 // without a turn in the ring, so the bytes stay queued
+			c.mu.Unlock()
+			s.Offer(second, 1, 1000)
+			return nil
+		}})
+	})
+	p := rawDial(t, h, window(0))
+	p.call(1, "Two", "x")
+	p.push()
+	got := p.until("DATA", func(e event) bool { return e.typ == http2.FrameData }).data
+	if want := string(first) + string(second); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
