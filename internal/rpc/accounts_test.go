@@ -28,7 +28,7 @@ func (c *Conn) account() string {
 // When all calls have ended, in whatever way, the client may send as much as at first, and nothing is counted for them any more.
 func TestConn_EndedCallsLeaveNothing(t *testing.T) {
 	h := start(t, func(o *Options) {
-		o.Limits = Limits{WriteBuffer: 64 << 10, PartialBytes: 512 << 10, MaxMessage: 150_000, ControlBurst: 1 << 20, ResetBurst: 1 << 20, PingInterval: 1}
+		o.Limits = Limits{WriteBuffer: 64 << 10, PartialBytes: 512 << 10, MaxMessage: 150_000, ControlBurst: 1 << 20, PingInterval: 1}
 	})
 	for seed := range uint64(60) {
 		p := rawDial(t, h)

@@ -45,7 +45,6 @@ type Conn struct {
 	burstAt    int64       // when the engine began to process the present input
 	gotPreface bool        // the client's first SETTINGS arrived
 	control    bucket
-	resets     bucket
 	mayReset   int64 // streams that the client opened, minus the resets that it sent
 	pings      pingPolice
 
@@ -169,7 +168,6 @@ func newConn(s *Server, nc net.Conn, br *bufio.Reader, state *tls.ConnectionStat
 	c.mu.in = inbound{window: int64(s.limits.ConnWindow)}
 	now := s.now()
 	c.control = newBucket(s.limits.ControlBurst, s.limits.ControlRate, now)
-	c.resets = newBucket(s.limits.ResetBurst, s.limits.ResetRate, now)
 	c.burstAt = now
 	c.lastRead.Store(now)
 	c.mu.idleAt = now

@@ -414,7 +414,5 @@ func (call *Call) admit() bool {
 	return open
 }
 
-func (c *Conn) served() {
-	c.control.give(2)
-	c.resets.give(1)
-}
+// served returns control tokens for a handled call or stream message.
+func (c *Conn) served() { c.control.give(2) }

@@ -25,18 +25,13 @@ type Limits struct {
 	HeaderListBytes int
 	// ControlBurst and ControlRate limit frames without payload: SETTINGS, PING, PRIORITY,
 	// WINDOW_UPDATE, empty DATA, CONTINUATION, unknown types, frames for closed streams, and
-	// rapid resets of inline calls before their request. Each
+	// resets of calls within youngCall of their beginning, before any message (rapid reset). Each
 	// takes a token from a bucket of ControlBurst that gains ControlRate per second. Every
 	// handled call or stream message returns two. Sent frames allow some PING, WINDOW_UPDATE and
 	// RST_STREAM frames for free, and an answer before the end of its request allows some DATA frames. So only
 	// a flood empties the bucket. The connection then ends with ENHANCE_YOUR_CALM. The defaults are
 	// 10,000 and 1,000.
 	ControlBurst, ControlRate int
-	// ResetBurst and ResetRate limit streams that the client cancels within youngCall of their
-	// beginning, before any message (rapid reset). Only methods with a StreamHandler count, because their
-	// HEADERS frame starts a goroutine. Each reset takes a token, and each handled call or stream
-	// message returns one. The defaults are 1,000 and 200.
-	ResetBurst, ResetRate int
 	// ControlBytes limits the control frames (PING acknowledgements, WINDOW_UPDATE) that wait for
 	// a client that sends but does not read. The default is 64 KiB.
 	ControlBytes int
@@ -120,8 +115,6 @@ func (l Limits) withDefaults() Limits {
 	l.HeaderListBytes = or(l.HeaderListBytes, 64<<10)
 	l.ControlBurst = or(l.ControlBurst, 10000)
 	l.ControlRate = or(l.ControlRate, 1000)
-	l.ResetBurst = or(l.ResetBurst, 1000)
-	l.ResetRate = or(l.ResetRate, 200)
 	l.ControlBytes = or(l.ControlBytes, 64<<10)
 	l.HandshakeTimeout = or(l.HandshakeTimeout, 10*time.Second)
 	l.WriteBuffer = or(l.WriteBuffer, 1<<20)
@@ -145,7 +138,7 @@ func (l Limits) Validate() error {
 		v    int
 	}{
 		{"MaxConnections", l.MaxConnections}, {"MaxMessage", l.MaxMessage}, {"HeaderListBytes", l.HeaderListBytes},
-		{"ControlBurst", l.ControlBurst}, {"ControlRate", l.ControlRate}, {"ResetBurst", l.ResetBurst}, {"ResetRate", l.ResetRate},
+		{"ControlBurst", l.ControlBurst}, {"ControlRate", l.ControlRate},
 		{"ControlBytes", l.ControlBytes}, {"WriteBuffer", l.WriteBuffer}, {"StreamBuffer", l.StreamBuffer}, {"PartialBytes", l.PartialBytes},
 		{"HandshakeTimeout", int(l.HandshakeTimeout)}, {"IdleTimeout", int(l.IdleTimeout)}, {"WriteStall", int(l.WriteStall)},
 		{"InlineBudget", int(l.InlineBudget)}, {"PingInterval", int(l.PingInterval)}, {"PingIdleInterval", int(l.PingIdleInterval)},

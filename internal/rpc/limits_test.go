@@ -116,29 +116,6 @@ var attacks = map[string]func(t *testing.T){
 		p.push()
 		p.alive(1)
 	},
-	"ResetBurst": func(t *testing.T) {
-		h := start(t, func(o *Options) { o.Limits.ResetBurst, o.Limits.ResetRate = 20, 1 })
-		p := rawDial(t, h)
-		for i := range uint32(100) {
-			p.headers(2*i+1, "Wait", false)
-			p.fr.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
-		}
-		p.push()
-		p.wantGoAway(http2.ErrCodeEnhanceYourCalm, "too_many_resets")
-		if n := h.hits.Load(); n > 21 {
-			t.Errorf("%d handlers ran", n)
-		}
-	},
-	"ResetRate": func(t *testing.T) {
-		h := start(t, func(o *Options) { o.Limits.ResetBurst, o.Limits.ResetRate = 20, 1e9 })
-		p := rawDial(t, h)
-		for i := range uint32(100) {
-			p.headers(2*i+1, "Wait", false)
-			p.fr.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
-		}
-		p.push()
-		p.alive(1001)
-	},
 	"ControlBytes": func(t *testing.T) {
 		h := start(t, func(o *Options) { o.Limits.ControlBytes, o.Limits.PingInterval = 1000, 1 })
 		p := rawDial(t, h, window(1<<30))

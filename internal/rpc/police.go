@@ -62,15 +62,10 @@ const youngCall = time.Second
 // chargeResetLocked charges a token for the client's reset of a call, and returns an error if none is left. A reset
 // after a request is free, because a busy client or a proxy sends thousands of them at once.
 func (c *Conn) chargeResetLocked(call *Call) error {
-	switch {
-	case call.m == nil, call.begun, call.received, !c.rapidLocked(call):
+	if call.m == nil || call.begun || call.received || !c.rapidLocked(call) {
 		return nil
-	case call.m.Stream == nil: // the call has started no goroutine
-		return c.flood()
-	case !c.resets.take(c.s):
-		return calmDown("too_many_resets")
 	}
-	return nil
+	return c.flood()
 }
 
 // rapidLocked reports whether a call is young and unanswered. A call does not count if the time left

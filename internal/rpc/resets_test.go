@@ -15,10 +15,7 @@ import (
 func resetAll(t *testing.T, open func(p *rawPeer, id uint32), between func(h *harness, p *rawPeer, n int)) {
 	t.Helper()
 	const n = 100
-	h := start(t, func(o *Options) {
-		o.Limits.ResetBurst, o.Limits.ResetRate = 20, 1
-		o.Limits.ControlBurst, o.Limits.ControlRate = 50, 1
-	})
+	h := start(t, func(o *Options) { o.Limits.ControlBurst, o.Limits.ControlRate = 50, 1 })
 	p := rawDial(t, h)
 	for i := range uint32(n) {
 		open(p, 2*i+1)
@@ -72,6 +69,31 @@ func TestResets_CallsAtTheirDeadlineDoNotCount(t *testing.T) {
 		eventually(t, "all calls have begun", func() bool { return h.started("Wait") == uint64(n) })
 		<-time.After(370 * time.Millisecond)
 	})
+}
+
+// cancelEarly opens n streams, and resets each before its first message.
+func cancelEarly(p *rawPeer, n uint32) {
+	for i := range n {
+		p.headers(2*i+1, "Wait", false)
+		p.fr.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
+	}
+	p.push()
+}
+
+// A load balancer passes the cancellations of all its clients on, over one connection.
+func TestResets_ThousandsKeepTheConnection(t *testing.T) {
+	const n = 9000
+	p := rawDial(t, start(t, func(*Options) {}))
+	cancelEarly(p, n)
+	p.alive(2*n + 1)
+}
+
+func TestResets_RapidOnesAreAFlood(t *testing.T) {
+	h := start(t, func(o *Options) { o.Limits.ControlBurst, o.Limits.ControlRate = 20, 1 })
+	p := rawDial(t, h)
+	cancelEarly(p, 100)
+	p.wantGoAway(http2.ErrCodeEnhanceYourCalm, "too_many_control_frames")
+	require.LessOrEqual(t, h.hits.Load(), int64(21))
 }
 
 func TestResets_MoreThanStreamsAreAFlood(t *testing.T) {
