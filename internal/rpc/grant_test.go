@@ -135,3 +135,26 @@ func TestGrants_SmallOnesDoNotLiftTheLimit(t *testing.T) {
 	defer u.conn.mu.Unlock()
 	require.LessOrEqual(t, int(u.conn.mu.in.partial), u.conn.s.limits.PartialBytes*3/2)
 }
+
+// The time in which the client could not send is no part of a stall.
+func TestGrants_AReopenedWindowIsProgress(t *testing.T) {
+	c := newUploads(t).conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	in, before := &c.mu.in, c.s.now()
+	in.window = 0
+	c.creditLocked(int64(c.s.limits.ConnWindow))
+	require.GreaterOrEqual(t, in.grants.movedAt, before)
+}
+
+// A reused call could get the window of an earlier stream, because the queue may still refer to it.
+func TestGrants_ACallThatHasWaitedIsNotReused(t *testing.T) {
+	u := newUploads(t)
+	c := &Conn{s: u.conn.s}
+	waited, other := c.newCall(), c.newCall()
+	c.grantLocked(waited, int64(len(u.request)))
+	c.recycle(waited)
+	c.recycle(other)
+	require.Len(t, c.free, 1)
+	require.Same(t, other, c.free[0])
+}
