@@ -102,6 +102,15 @@ filesystems: build ## a full disk, the tests of the storage, and ROUNDS kills of
 			$(addprefix ./internal/,archive datadir segment space store unlink wal); \
 	done
 
+.PHONY: power-cuts
+power-cuts: ROUNDS = 20
+power-cuts: FILESYSTEMS = ext4 xfs btrfs
+power-cuts: build ## ROUNDS power cuts on each of FILESYSTEMS, beside members, a cluster, a restore and conversions; needs root
+	./scripts/deps filesystems
+	@set -e; for type in $(FILESYSTEMS); do echo "== $$type"; \
+		POWER_BIN=$(CURDIR)/bin POWER_FILE_SYSTEM=$$type POWER_ROUNDS=$(ROUNDS) $(GO) test -count=1 -v -timeout 2h ./test/powercut; \
+	done
+
 ARCHIVE_KILLS ?= 1000
 archive: build ## kill -9 a loaded member ARCHIVE_KILLS times, and compare random revisions from its archive with what clients saw
 	ARCHIVE_KILLS=$(ARCHIVE_KILLS) $(GO) test ./test/backup -run Archive -count=1 -v -timeout 3h

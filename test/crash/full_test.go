@@ -255,13 +255,15 @@ func TestFileSystem_Fills(t *testing.T) {
 	if fsType == "" {
 		t.Skip("It needs root, and runs only with a type in CRASH_FILE_SYSTEM (make filesystems).")
 	}
-	t.Run("others", func(t *testing.T) { smalldisk.RunOn(t, fsType, 1024, othersFill) })
+	t.Run("others", func(t *testing.T) {
+		smalldisk.RunOn(t, fsType, 1024, func(t *testing.T, disk *smalldisk.Image) { othersFill(t, disk.Dir()) })
+	})
 	t.Run("member", func(t *testing.T) {
-		smalldisk.RunOn(t, fsType, 1024, func(t *testing.T, disk string) {
+		smalldisk.RunOn(t, fsType, 1024, func(t *testing.T, disk *smalldisk.Image) {
 			m := member.New(t)
-			m.Args("--data-dir", filepath.Join(disk, "data"))
+			m.Args("--data-dir", filepath.Join(disk.Dir(), "data"))
 			m.Start()
-			newBulk().fillAndThin(t, m, disk)
+			newBulk().fillAndThin(t, m, disk.Dir())
 			m.Stop()
 		})
 	})

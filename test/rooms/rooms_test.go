@@ -25,6 +25,7 @@ var tools = map[string][]string{
 	"test/colddisk":        {"internal/segment"},
 	"test/container":       {"api/etcdserverpb", "client", "test/member"},
 	"test/crash":           {"test/member", "test/smalldisk"},
+	"test/powercut":        {"client", "test/member", "test/smalldisk"},
 	"test/ctl":             {},
 	"test/emptyroot":       {},
 	"test/fault":           {"client", "internal/member", "test/fault/disk", "test/fault/fencing", "test/fault/history", "test/fault/lifetime", "test/fault/network", "test/fault/outside", "test/fault/rights", "test/member", "test/smalldisk"},

@@ -1,4 +1,4 @@
-// Package smalldisk provides a small disk for tests that fill it.
+// Package smalldisk provides a small disk for tests that fill it or cut its power.
 package smalldisk
 
 import (
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -32,24 +31,6 @@ func Run(t *testing.T, mib int, test func(t *testing.T, disk string)) {
 	}
 	disk := t.TempDir()
 	require.NoError(t, syscall.Mount("none", disk, "tmpfs", 0, fmt.Sprintf("size=%dm", mib)))
-	t.Cleanup(func() { require.NoError(t, syscall.Unmount(disk, 0)) })
-	test(t, disk)
-}
-
-// RunOn is like Run, with a file system of a type such as "xfs" in an image. It needs root, loop devices and mkfs.
-func RunOn(t *testing.T, fsType string, mib int, test func(t *testing.T, disk string)) {
-	t.Helper()
-	if os.Getenv(inside) == "" {
-		runAgain(t, &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS})
-		return
-	}
-	disk, image := t.TempDir(), filepath.Join(t.TempDir(), "image")
-	require.NoError(t, os.WriteFile(image, nil, 0o600))
-	require.NoError(t, os.Truncate(image, int64(mib)<<20))
-	for _, args := range [][]string{{"mkfs." + fsType, "-q", image}, {"mount", "-o", "loop", image, disk}} {
-		out, err := exec.Command(args[0], args[1:]...).CombinedOutput()
-		require.NoError(t, err, "%s: %s", args, out)
-	}
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(disk, 0)) })
 	test(t, disk)
 }
