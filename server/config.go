@@ -60,8 +60,9 @@ type Config struct {
 	LogRotation     bool   // rotate the only file of LogOutputs
 	LogRotationJSON string // limits of the rotation
 
-	UnsafeNoFsync   bool
-	ForceNewCluster bool // continue as the only member, with the existing data
+	SnapDBPlaceholder bool // write a file in the place of upstream's database, for scripts that look for it
+	UnsafeNoFsync     bool
+	ForceNewCluster   bool // continue as the only member, with the existing data
 
 	ClientCertFile      string // the certificate and key of the listeners
 	ClientKeyFile       string

@@ -45,9 +45,10 @@ func (m *Member) openState(ctx context.Context) error {
 	m.hashes = make(hashQueue, 1)
 	o := state.Options{
 		Data: datadir.Options{
-			FS:   m.fs,
-			Path: c.directory(),
-			Log:  c.WALDir,
+			FS:          m.fs,
+			Path:        c.directory(),
+			Log:         c.WALDir,
+			Placeholder: c.SnapDBPlaceholder,
 			Store: store.Options{
 				Logger:        storeLogger{m.logger.Named("store").Sugar()},
 				MemTableBytes: uint64(data.MemTable),
@@ -64,7 +65,7 @@ func (m *Member) openState(ctx context.Context) error {
 			WAL: wal.Options{
 				Salt:         rand.Uint64(),
 				NoSync:       c.UnsafeNoFsync,
-				AroundSync:   m.counts.AroundSync,
+				AroundSync:   m.slowSyncs(time.Now),
 				AroundWrite:  m.counts.AroundWrite,
 				SegmentBytes: log.Segment,
 				KeepFree:     log.Low,
@@ -77,7 +78,8 @@ func (m *Member) openState(ctx context.Context) error {
 				return begin, cmp.Or(err, ctx.Err())
 			},
 			Locked: func() {
-				m.space = space.New(space.Options{FS: m.fs, Data: c.directory(), Log: logPath, Logger: m.logger.Named("space")})
+				m.space = space.New(space.Options{FS: m.fs, Data: c.directory(), Log: logPath, Logger: m.logger.Named("space"),
+					Reserve: datadir.ReservePath(m.fs, c.directory())})
 				m.space.Look(0)
 			},
 			Room:             m.roomBy((*space.Watch).AdmitFiles),

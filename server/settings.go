@@ -79,6 +79,7 @@ func memberSettings(c *Config) []setting {
 		{name: "name", help: "human readable name of this member", value: (*text)(&c.Name)},
 		{name: "data-dir", help: "directory of the member's data; empty means <name>.etcd", value: (*text)(&c.DataDir)},
 		{name: "wal-dir", help: "directory of the raft log, if it has a disk of its own", value: (*text)(&c.WALDir)},
+		{name: "snap-db-placeholder", help: "write a short text to member/snap/db, for scripts that take a member without that file for empty; the file is no backup", value: (*boolean)(&c.SnapDBPlaceholder)},
 		{name: "archive-dir", help: "directory of the archive, from which any state of the last days can be restored; empty means none", value: (*text)(&c.ArchiveDir)},
 		{name: "archive-retention", help: "how far back the archive goes", value: (*duration)(&c.ArchiveRetention), check: check{"at least 1h", func() bool { return c.ArchiveRetention >= time.Hour }}},
 		{name: "listen-client-urls", help: "URLs to serve clients on", value: listenURLs{(*urls)(&c.ListenClientURLs)}},

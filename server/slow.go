@@ -92,6 +92,23 @@ func (m *Member) slowReads() service.SlowReads {
 	}}
 }
 
+// slowSync is the duration above which a sync of the log is logged. Upstream has the same limit.
+const slowSync = time.Second
+
+// slowSyncs returns a function that runs a sync of the log, records its duration, and logs it if it was slow. It uses
+// upstream's message.
+func (m *Member) slowSyncs(now func() time.Time) (around func(sync func() error) error) {
+	lines := &slowLines{message: "slow fdatasync", key: "expected-duration", limit: slowSync, logger: m.logger, now: now}
+	return func(sync func() error) error {
+		began := now()
+		err := m.counts.AroundSync(sync)
+		if took := now().Sub(began); took > slowSync {
+			lines.note(took, func() []zap.Field { return nil })
+		}
+		return err
+	}
+}
+
 // slowCall is a call that took long to be answered.
 type slowCall struct {
 	path   string

@@ -14,6 +14,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/lockpb"
+	"etcd.alt/internal/metrics"
 	"etcd.alt/test/member"
 )
 
@@ -37,6 +38,18 @@ func TestSlowLines_OneInASecond(t *testing.T) {
 	require.Equal(t, int64(2), second["suppressed"])
 	require.Equal(t, 900*time.Millisecond, second["longest-suppressed"])
 	require.NotContains(t, third, "suppressed")
+}
+
+func TestSlowSyncs_AreLoggedInUpstreamsWords(t *testing.T) {
+	core, lines := observer.New(zapcore.WarnLevel)
+	now := time.Unix(1, 0)
+	around := (&Member{logger: zap.New(core), counts: metrics.New("")}).slowSyncs(func() time.Time { return now })
+	for _, took := range []time.Duration{slowSync, 3 * time.Second} {
+		require.ErrorIs(t, around(func() error { now = now.Add(took); return io.EOF }), io.EOF)
+	}
+	require.Equal(t, 1, lines.Len())
+	require.Equal(t, "slow fdatasync", lines.All()[0].Message)
+	require.Equal(t, map[string]any{"took": 3 * time.Second, "expected-duration": time.Second}, lines.All()[0].ContextMap())
 }
 
 // Entries that take longer than --warning-apply-duration are counted, and logged without

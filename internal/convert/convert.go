@@ -10,7 +10,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -97,11 +96,11 @@ func (c *conversion) lockDatabase() (io.Closer, error) {
 // locked calls do with the data directory locked, or returns datadir.ErrInUse. The lock of the database is not enough
 // for the switch, because another process cannot find the database once it was moved.
 func (c *conversion) locked(do func() error) error {
-	lock, err := c.FS.Lock(c.path(datadir.LockFile))
+	unlock, err := datadir.Lock(c.FS, c.Path)
 	if err != nil {
-		return datadir.LockError(c.Path, c.path(datadir.LockFile), err)
+		return err
 	}
-	return errors.Join(do(), lock.Close())
+	return errors.Join(do(), unlock())
 }
 
 // resume calls finish if a conversion has left completeDir.
@@ -204,14 +203,6 @@ func (c *conversion) checkMoved() error {
 	}
 	return fmt.Errorf("%[1]s has converted data, and the data that it was made from is gone: delete %[1]s to begin without data, or move %[2]s to %[3]s to use it",
 		dir, from, to)
-}
-
-// moved reports whether any conversion has moved old data.
-func (c *conversion) moved() (bool, error) {
-	names, err := c.FS.List(c.Path)
-	return slices.ContainsFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, upstreamDir) || strings.HasPrefix(name, formerDir)
-	}), err
 }
 
 // theirs reports whether the directory has data of upstream's etcd, and none of this program.

@@ -3,19 +3,16 @@ package convert
 import (
 	"context"
 	"errors"
-	"io"
 	iofs "io/fs"
 	"math/rand/v2"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
-	"etcd.alt/internal/space"
 	"etcd.alt/internal/space/free"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/upstream"
@@ -27,27 +24,28 @@ import (
 // If there are such entries, target must be version.Storage. The old files stay in the directory, under a
 // name that is logged. The new raft log is written into the data directory, even if the old one was in
 // --wal-dir.
-func ToUpstream(o Options, target string) (err error) {
+func ToUpstream(o Options, target string) error {
 	c := newConversion(o)
 	if err := c.resume(); err != nil {
 		return err
 	}
 	if theirs, err := c.theirs(); err != nil {
 		return err
-	} else if theirs { // nothing to convert, but an earlier conversion may have stopped before its last step
+	} else if theirs {
 		c.Logger.Info("the data directory has data of upstream's etcd", zap.String("data-dir", c.Path))
-		if moved, err := c.moved(); err != nil || !moved {
-			return err
-		}
-		return c.removeReserve()
+		return nil
 	}
 	if err := c.refuseMounts(); err != nil {
 		return err
 	}
-	held := &lockKeeper{FS: c.FS, lock: io.NopCloser(nil)}
-	defer func() { err = errors.Join(err, held.lock.Close()) }()
+	// No other process may change the old or the new data before the switch.
+	return c.locked(func() error { return c.toUpstream(target) })
+}
+
+// toUpstream converts the data and puts the result in force. The data directory must be locked.
+func (c *conversion) toUpstream(target string) error {
 	d, err := datadir.Open(datadir.Options{
-		FS: held, Path: c.Path, Log: c.Log, WAL: wal.Options{Salt: rand.Uint64()},
+		FS: c.FS, Path: c.Path, Log: c.Log, WAL: wal.Options{Salt: rand.Uint64()}, CallerHasLock: true,
 		KeptEntries: 1, // applied entries are not needed
 		Begin: func() (datadir.Beginning, error) {
 			return datadir.Beginning{}, errors.New("there is no data of this program")
@@ -63,32 +61,15 @@ func ToUpstream(o Options, target string) (err error) {
 		return errors.Join(err, c.FS.RemoveAll(c.path(makingDir)))
 	}
 	c.Logger.Info("converted the data for upstream's etcd", zap.Duration("took", time.Since(began)))
-	if err := c.switchOver(); err != nil {
+	if err := c.removeReserve(); err != nil {
 		return err
 	}
-	return c.removeReserve()
-}
-
-// lockKeeper keeps the data directory locked after datadir has closed it, so that no other process can change the old
-// or the new data before the switch. The caller closes lock.
-type lockKeeper struct {
-	vfs.FS
-	lock io.Closer
-}
-
-// Lock implements vfs.FS.
-func (k *lockKeeper) Lock(name string) (io.Closer, error) {
-	lock, err := k.FS.Lock(name)
-	if err != nil || k.PathBase(name) != datadir.LockFile {
-		return lock, err
-	}
-	k.lock = lock
-	return io.NopCloser(nil), nil
+	return c.switchOver()
 }
 
 // removeReserve deletes the file that reserves disk space for a member of this program.
 func (c *conversion) removeReserve() error {
-	if err := c.FS.Remove(c.path(space.ReserveFile)); !errors.Is(err, iofs.ErrNotExist) {
+	if err := c.FS.Remove(datadir.ReservePath(c.FS, c.Path)); !errors.Is(err, iofs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -33,6 +33,11 @@ type Options struct {
 	KeptBytes int
 	// Begin returns the start state of a member. It is called only if there is no data yet.
 	Begin func() (Beginning, error)
+	// Placeholder makes Open write a short text in the place of upstream's database, for scripts that look for that file.
+	// Open never deletes it, because such a script may run after a tool has opened the directory.
+	Placeholder bool
+	// CallerHasLock means that the caller has locked Path with Lock, and keeps the lock until after Close.
+	CallerHasLock bool
 	// Locked, if set, is called after the directory is locked and before any data in it is opened or created, so
 	// that the caller can free disk space first.
 	Locked func()
@@ -95,7 +100,7 @@ type Data struct {
 // Open locks and opens the directory, or creates it. If the store and the log do not belong
 // together, the error has the entry index or term of each.
 func Open(o Options) (*Data, error) {
-	dir, err := openDirectory(o.FS, o.Path, o.Log, o.Locked)
+	dir, err := openDirectory(&o)
 	if err != nil {
 		return nil, err
 	}
@@ -171,6 +176,9 @@ func (d *Data) open(o *Options) error {
 		return store.Join(err, s.Close())
 	}
 	d.directory.markUsed()
+	if o.Placeholder {
+		d.directory.writePlaceholder()
+	}
 	return nil
 }
 

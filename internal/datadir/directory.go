@@ -13,8 +13,8 @@ import (
 	"etcd.alt/internal/wal"
 )
 
-// LockFile is the name of the file that a process locks while it uses a data directory.
-const LockFile = "lock"
+// ReserveFile is the name of the file that only occupies disk space. Earlier versions have it beside homeDir.
+const ReserveFile = "reserve"
 
 const (
 	homeDir           = "member"
@@ -26,8 +26,8 @@ const (
 	firstStore        = storePrefix + "1"
 )
 
-// ErrInUse is returned by Open for a directory that another process has open.
-var ErrInUse = errors.New("in use by another process")
+// ReservePath returns the path of the file that reserves disk space for a member; see package space.
+func ReservePath(disk vfs.FS, path string) string { return disk.PathJoin(path, homeDir, ReserveFile) }
 
 // LogPath returns the directory of the raft log: wal, or the default inside the data directory if wal is "".
 func LogPath(disk vfs.FS, path, wal string) string {
@@ -45,7 +45,8 @@ type directory struct {
 	log  string
 	// inside means that no log directory was configured, so the log is inside the data directory.
 	inside bool
-	lock   io.Closer
+	// unlockData releases the lock of the data directory.
+	unlockData func() error
 	// unlockLog is nil until lockLog has locked the log.
 	unlockLog func()
 	// warnings are for the operator.
@@ -54,8 +55,8 @@ type directory struct {
 
 // openDirectory creates the directory if necessary, locks it, and moves the files of earlier
 // releases to their present places.
-func openDirectory(disk vfs.FS, path, log string, locked func()) (*directory, error) {
-	disk = privateFS{disk}
+func openDirectory(o *Options) (*directory, error) {
+	disk, path, log := privateFS{o.FS}, o.Path, o.Log
 	d := &directory{fs: disk, path: path, home: disk.PathJoin(path, homeDir), log: LogPath(disk, path, log), inside: log == ""}
 	if err := disk.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("--data-dir: %w", err)
@@ -66,15 +67,19 @@ func openDirectory(disk vfs.FS, path, log string, locked func()) (*directory, er
 	if err := d.restrict(path, false); err != nil {
 		return nil, fmt.Errorf("--data-dir: %w", err)
 	}
-	var err error
-	if d.lock, err = disk.Lock(disk.PathJoin(path, LockFile)); err != nil {
-		return nil, LockError(path, disk.PathJoin(path, LockFile), err)
+	d.unlockData = func() error { return nil }
+	if !o.CallerHasLock {
+		var err error
+		if d.unlockData, err = Lock(o.FS, path); err != nil {
+			return nil, err
+		}
 	}
-	if locked != nil {
-		locked()
+	d.dropReleasedReserve()
+	if o.Locked != nil {
+		o.Locked()
 	}
 	if err := d.moveReleased(); err != nil {
-		return nil, errors.Join(err, d.lock.Close())
+		return nil, errors.Join(err, d.unlockData())
 	}
 	return d, nil
 }
@@ -96,16 +101,7 @@ func (d *directory) unlock() error {
 	if d.unlockLog != nil {
 		d.unlockLog()
 	}
-	return d.lock.Close()
-}
-
-// LockError describes the error of locking the file lock in the data directory path. The result wraps ErrInUse, unless
-// the file could not be opened.
-func LockError(path, lock string, err error) error {
-	if errors.As(err, new(*fs.PathError)) && !errors.Is(err, syscall.EAGAIN) {
-		return fmt.Errorf("--data-dir: %w", err)
-	}
-	return fmt.Errorf("--data-dir %s is %w: lock %s: %w", path, ErrInUse, lock, err)
+	return d.unlockData()
 }
 
 // file is the path of a file that belongs to the member's data.

@@ -3,13 +3,14 @@ package datadir
 import (
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"etcd.alt/internal/member"
 	"etcd.alt/internal/wal"
 )
 
@@ -25,19 +26,24 @@ func (u unlockable) Lock(name string) (io.Closer, error) {
 
 func TestReadLog_WithoutAWritableLockFile(t *testing.T) {
 	dir := t.TempDir()
-	d, err := Open(Options{
-		FS: vfs.Default, Path: dir, WAL: wal.Options{SegmentBytes: 1 << 20},
-		Begin: NewCluster(1, []member.Member{{ID: 1, Name: "one", PeerURLs: []string{"http://127.0.0.1:1"}}}),
-	})
-	require.NoError(t, err)
-	require.NoError(t, d.Log.Close())
-	require.NoError(t, d.Close())
-
+	openAndClose(t, onDisk(dir))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, LockFile), nil, 0o600)) // as after a kill
 	entries := 0
 	count := func(c *wal.Content) error { entries = c.Len; return nil }
 	require.NoError(t, ReadLog(unlockable{vfs.Default, syscall.EROFS}, dir, "", count))
 	require.Equal(t, 1, entries)
-	err = ReadLog(unlockable{vfs.Default, syscall.EACCES}, dir, "", count)
+	err := ReadLog(unlockable{vfs.Default, syscall.EACCES}, dir, "", count)
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.NotErrorIs(t, err, ErrInUse)
+}
+
+func TestReadLog_KeepsAMemberOutWithoutALockFile(t *testing.T) {
+	dir := t.TempDir()
+	openAndClose(t, onDisk(dir))
+	err := ReadLog(vfs.Default, dir, "", func(*wal.Content) error {
+		requireOnlyHome(t, dir)
+		_, err := Open(onDisk(dir))
+		return err
+	})
+	require.ErrorIs(t, err, ErrInUse)
 }

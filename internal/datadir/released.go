@@ -75,6 +75,14 @@ func (d *directory) moveReleased() error {
 	return d.syncDir(d.path)
 }
 
+// dropReleasedReserve deletes the reserve of earlier versions, which lies beside homeDir. A file that stays does no harm.
+func (d *directory) dropReleasedReserve() {
+	path := d.fs.PathJoin(d.path, ReserveFile)
+	if info, err := d.fs.Stat(path); err == nil && info.Mode().IsRegular() {
+		_ = d.fs.Remove(path)
+	}
+}
+
 // refuseTwice refuses a directory with the data of two members, for example after a backup of
 // an earlier release was copied over newer data. It also refuses a pointer to a store that does
 // not exist.

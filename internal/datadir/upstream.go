@@ -27,10 +27,11 @@ func (d *directory) refuseUpstream() error {
 	if err != nil {
 		return err
 	}
-	store, err := d.exists(d.fs.PathJoin(d.home, upstreamStore, "db"))
+	store, err := d.exists(d.upstreamDatabase())
 	if err != nil {
 		return err
 	}
+	store = store && !d.hasPlaceholder()
 	ours, err := d.exists(d.file(currentFile))
 	if err != nil {
 		return err
@@ -74,7 +75,7 @@ func (d *directory) upstreamLog(dir string) (bool, error) {
 	return false, err
 }
 
-// markUsed creates the directory upstreamStore, which stays empty. Without it, deployment scripts take the member for one
+// markUsed creates the directory upstreamStore. Without it, deployment scripts take the member for one
 // without data, and some delete the data directory. The member does not need it, so a full disk must not prevent the start.
 func (d *directory) markUsed() {
 	there, err := d.exists(d.file(upstreamStore))
@@ -83,6 +84,33 @@ func (d *directory) markUsed() {
 	}
 	if err = errors.Join(err, d.fs.MkdirAll(d.file(upstreamStore), 0o700), d.syncDir(d.home)); err != nil {
 		d.warnings = append(d.warnings, fmt.Sprintf("scripts may take --data-dir %s for empty: %v", d.path, err))
+	}
+}
+
+// placeholder is the content of a file that stands in for upstream's database.
+const placeholder = "This file is no database and NO BACKUP. It exists for scripts that look for it (--snap-db-placeholder).\n" +
+	"Use etcdctl snapshot save for backups.\n"
+
+func (d *directory) upstreamDatabase() string { return d.fs.PathJoin(d.home, upstreamStore, "db") }
+
+// hasPlaceholder reports whether the placeholder is in the place of upstream's database.
+func (d *directory) hasPlaceholder() bool {
+	path := d.upstreamDatabase()
+	if info, err := d.fs.Stat(path); err != nil || info.Size() != int64(len(placeholder)) {
+		return false
+	}
+	content, _, err := d.read(path, int64(len(placeholder)))
+	return err == nil && string(content) == placeholder
+}
+
+// writePlaceholder writes the placeholder, unless a file has its name. Like markUsed, it only warns of a failure.
+func (d *directory) writePlaceholder() {
+	there, err := d.exists(d.upstreamDatabase())
+	if err == nil && !there {
+		err = d.write(d.upstreamDatabase(), placeholder)
+	}
+	if err != nil {
+		d.warnings = append(d.warnings, fmt.Sprintf("--snap-db-placeholder: scripts may take --data-dir %s for empty: %v", d.path, err))
 	}
 }
 

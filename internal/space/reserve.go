@@ -9,9 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ReserveFile is the name of the reserve in the data directory.
-const ReserveFile = "reserve"
-
 // reserveStep is how much of the reserve is written at a time. This spreads the writes over
 // seconds, so that they do not delay other work.
 const reserveStep = 4 * mib

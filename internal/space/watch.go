@@ -14,10 +14,11 @@ import (
 // Options has the watched directories.
 type Options struct {
 	FS vfs.FS
-	// Data is the data directory, which has the reserve. Log is the directory of the raft log,
-	// on the same file system or another one.
+	// Data is the data directory. Log is the directory of the raft log, on the same file system or another one.
 	Data, Log string
-	Logger    *zap.Logger // may be nil
+	// Reserve is the path of the reserve, on the file system of Data.
+	Reserve string
+	Logger  *zap.Logger // may be nil
 }
 
 // amplification is how many times an admitted byte may be written: to the log, to a table, and again by a compaction.
@@ -48,7 +49,7 @@ type Watch struct {
 
 // New returns a Watch that admits everything until the first Look.
 func New(o Options) *Watch {
-	w := &Watch{o: o, logger: o.Logger, reserve: reserve{fs: o.FS, path: o.FS.PathJoin(o.Data, ReserveFile)}}
+	w := &Watch{o: o, logger: o.Logger, reserve: reserve{fs: o.FS, path: o.Reserve}}
 	if w.logger == nil {
 		w.logger = zap.NewNop()
 	}

@@ -63,15 +63,17 @@ func world(t *testing.T) (*disk, *Watch, *observer.ObservedLogs) {
 }
 
 func watch(d *disk, logger *zap.Logger) *Watch {
-	return New(Options{FS: d, Data: "/data", Log: "/log/wal", Logger: logger})
+	return New(Options{FS: d, Data: "/data", Log: "/log/wal", Reserve: reservePath, Logger: logger})
 }
 
 // leave makes other files use all but free bytes of a disk. The files of the Watch are not
 // counted.
 func (d *disk) leave(path string, free int64) { d.used[path] = d.total[path] - free }
 
+const reservePath = "/data/reserve"
+
 func (d *disk) reserved() int64 {
-	info, err := d.Stat("/data/" + ReserveFile)
+	info, err := d.Stat(reservePath)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
@@ -182,7 +184,7 @@ func TestReserve_IsReleasedWhenSpaceIsLow(t *testing.T) {
 	require.EqualValues(t, reserveStep, d.reserved(), "the reserve grows in steps")
 	looks(w, 10)
 	require.Equal(t, p.Reserve, d.reserved())
-	f, err := d.Open("/data/" + ReserveFile)
+	f, err := d.Open(reservePath)
 	require.NoError(t, err)
 	b := make([]byte, p.Reserve)
 	_, err = f.ReadAt(b, 0)
@@ -258,7 +260,7 @@ func TestWatch_DiskWithoutMeasurement(t *testing.T) {
 
 func TestReserve_CannotBeWritten(t *testing.T) {
 	d, _, _ := world(t)
-	require.NoError(t, d.MkdirAll("/data/"+ReserveFile, 0o700))
+	require.NoError(t, d.MkdirAll(reservePath, 0o700))
 	core, said := observer.New(zapcore.InfoLevel)
 	w := watch(d, zap.New(core))
 	looks(w, 20)

@@ -107,7 +107,9 @@ func (t *tool) openMember(dir, log string) (d *datadir.Data, err error) {
 			FS: vfs.Default, Path: dir, Log: log, WAL: wal.Options{Salt: rand.Uint64()},
 			KeptEntries: 1, // applied entries are not needed
 			// On a full disk, Look deletes the reserve.
-			Locked: func() { space.New(space.Options{FS: vfs.Default, Data: dir, Log: dir}).Look(0) },
+			Locked: func() {
+				space.New(space.Options{FS: vfs.Default, Data: dir, Log: dir, Reserve: datadir.ReservePath(vfs.Default, dir)}).Look(0)
+			},
 			Begin: func() (datadir.Beginning, error) {
 				return datadir.Beginning{}, errors.New("there is no data of a member")
 			},

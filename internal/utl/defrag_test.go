@@ -14,7 +14,6 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/mvcc"
-	"etcd.alt/internal/space"
 	"etcd.alt/internal/wal"
 	"etcd.alt/test/smalldisk"
 )
@@ -99,7 +98,7 @@ func TestDefrag_DeletesTheReserveOnAFullDisk(t *testing.T) {
 	smalldisk.Run(t, 128, func(t *testing.T, disk string) {
 		dir := filepath.Join(disk, "data")
 		stopped(t, dir, "")
-		reserve := filepath.Join(dir, space.ReserveFile)
+		reserve := datadir.ReservePath(vfs.Default, dir)
 		require.NoError(t, os.WriteFile(reserve, make([]byte, 4<<20), 0o600))
 		require.NoError(t, os.WriteFile(filepath.Join(disk, "ballast"), make([]byte, smalldisk.Free(t, disk)), 0o600))
 		run(t, 0, "defrag", "--data-dir", dir)

@@ -19,7 +19,6 @@ import (
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/peerurl"
-	"etcd.alt/internal/space"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
 )
@@ -105,9 +104,9 @@ func (r *restore) check(ctx context.Context) error {
 // isEmpty reports whether dir is known to have no data.
 func (r *restore) isEmpty(dir string) bool {
 	names, err := content(dir)
-	// Scripts move only the directory "member" away. These files stay then, and have no data.
+	// Scripts move only the directory "member" away. These files may stay then, and have no data.
 	names = slices.DeleteFunc(names, func(e fs.DirEntry) bool {
-		return dir == r.dataDir && e.Type().IsRegular() && slices.Contains([]string{datadir.LockFile, space.ReserveFile, archive.RepairFile}, e.Name())
+		return dir == r.dataDir && e.Type().IsRegular() && slices.Contains([]string{datadir.LockFile, datadir.ReserveFile, archive.RepairFile}, e.Name())
 	})
 	return len(names) == 0 && err == nil
 }

@@ -208,7 +208,7 @@ func othersFill(t *testing.T, disk string) {
 		_, err := put(t.Context(), conn, fmt.Sprintf("k%03d", i), "x")
 		require.NoError(t, err)
 	}
-	reserve := filepath.Join(data, "reserve")
+	reserve := filepath.Join(data, "member", "reserve")
 	reserved := func() bool {
 		info, err := os.Stat(reserve)
 		return err == nil && info.Size() == smalldisk.Size(t, disk)/32
