@@ -61,6 +61,7 @@ type Core struct {
 
 	progress     []raft.Progress
 	slowDisk     slowDisk
+	uncommitted  uncommitted
 	firstNeeded  uint64 // first entry that the leader keeps for a member that lacks it; 0 if unknown
 	flushedAt    uint64 // appends.written at the last flush of the store
 	flushedEntry uint64 // the applied index at that flush, which may still be running

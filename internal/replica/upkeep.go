@@ -35,6 +35,7 @@ func (r *Core) upkeep() error {
 		return err
 	}
 	r.checkStages(status.IsLeader)
+	r.checkCommit(status)
 	if r.install.running {
 		return nil // the state is being replaced
 	}
