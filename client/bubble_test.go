@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
+
+	"etcd.alt/internal/dial"
 )
 
 // Tests of deadlines and TTLs run in a bubble of testing/synctest. Its clock stands still while a goroutine can run, so a busy
@@ -90,7 +92,7 @@ func (l *nearListener) Close() error {
 // dialNear connects to a server in memory, and to other addresses as clients do.
 func dialNear(ctx context.Context, address string) (net.Conn, error) {
 	if !strings.HasPrefix(address, nearHost) {
-		return dial(ctx, address)
+		return dial.Dialer{}.Dial(ctx, address)
 	}
 	near.Lock()
 	l := near.listeners[address]

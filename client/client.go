@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"etcd.alt/internal/cert"
+	"etcd.alt/internal/dial"
 	"etcd.alt/internal/recipe"
 )
 
@@ -87,9 +88,9 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 	options := []grpc.DialOption{
 		grpc.WithResolvers(d),
 		grpc.WithDefaultServiceConfig(spread),
-		grpc.WithContextDialer(dial),
-		grpc.WithTransportCredentials(countingCredentials{c.credentials(d.secure())}),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.config.DialTimeout}),
+		grpc.WithContextDialer(dial.Dialer{Timeout: c.config.DialTimeout}.Dial),
+		grpc.WithTransportCredentials(countingCredentials{dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure()))}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.attemptTimeout()}),
 		grpc.WithDefaultCallOptions(
 			grpc.WaitForReady(true),
 			grpc.MaxCallSendMsgSize(c.config.MaxCallSendMsgSize),
@@ -109,6 +110,14 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 	}
 	conn.Connect()
 	return conn, nil
+}
+
+// attemptTimeout limits an attempt to connect, with its lookup and its handshakes.
+func (c *Client) attemptTimeout() time.Duration {
+	if len(c.config.DialOptions) > 0 { // they may replace the dialer and the credentials, which have the shorter limits
+		return c.config.DialTimeout
+	}
+	return max(c.config.DialTimeout, dial.LookupTimeout)
 }
 
 func (c *Client) credentials(secure bool) credentials.TransportCredentials {

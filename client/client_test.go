@@ -9,8 +9,10 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
+	"io"
 	"math/big"
 	"net"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -27,6 +29,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/dial"
 	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
@@ -40,6 +43,8 @@ func TestEndpointsAreRead(t *testing.T) {
 		{"127.0.0.1:2379", false, endpoint{network: "tcp", address: "127.0.0.1:2379", authority: "127.0.0.1:2379"}},
 		{"host:2379", true, endpoint{network: "tcp", address: "host:2379", authority: "host:2379", secure: true}},
 		{"[::1]:2379", false, endpoint{network: "tcp", address: "[::1]:2379", authority: "[::1]:2379"}},
+		{"[fe80::1%eth0]:1", false, endpoint{network: "tcp", address: "[fe80::1%eth0]:1", authority: "[fe80::1]:1"}},
+		{"http://[fe80::1%25eth0]:1", false, endpoint{network: "tcp", address: "[fe80::1%eth0]:1", authority: "[fe80::1]:1"}},
 		{"http://host:1", true, endpoint{network: "tcp", address: "host:1", authority: "host:1"}},
 		{"http://host:1/", false, endpoint{network: "tcp", address: "host:1", authority: "host:1"}},
 		{"https://host:1", false, endpoint{network: "tcp", address: "host:1", authority: "host:1", secure: true}},
@@ -53,6 +58,22 @@ func TestEndpointsAreRead(t *testing.T) {
 		tc.want.text = tc.text
 		require.Equal(t, tc.want, got)
 	}
+}
+
+// A load balancer may accept a connection for a member that hangs. The next connection may reach another one.
+func TestDialTimeout_EndsASilentConnection(t *testing.T) {
+	l, err := member.Listen()
+	require.NoError(t, err)
+	defer l.Close()
+	c, err := New(t.Context(), Config{Endpoints: []string{l.Addr().String()}, DialTimeout: 100 * time.Millisecond})
+	require.NoError(t, err)
+	defer c.Close()
+	conn, err := l.Accept()
+	require.NoError(t, err)
+	defer conn.Close()
+	require.NoError(t, conn.SetReadDeadline(time.Now().Add(dial.LookupTimeout/2)))
+	_, err = io.Copy(io.Discard, conn)
+	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
 func TestConfigIsChecked(t *testing.T) {

@@ -1,11 +1,12 @@
 package client
 
 import (
-	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
 	"strings"
+
+	"etcd.alt/internal/dial"
 )
 
 // endpoint is the address of one member.
@@ -28,7 +29,7 @@ func parseEndpoint(text string, secure bool) (endpoint, error) {
 	if found {
 		switch scheme {
 		case "http", "https":
-			e.address = strings.TrimSuffix(rest, "/")
+			e.address = dial.FromURL(strings.TrimSuffix(rest, "/"))
 		case "unix", "unixs":
 			e.network, e.address = "unix", rest
 		default:
@@ -47,7 +48,7 @@ func parseEndpoint(text string, secure bool) (endpoint, error) {
 	if err != nil || host == "" || port == "" || strings.ContainsAny(e.address, "/?#@ ") {
 		return e, fmt.Errorf("client: endpoint %q: host:port expected", text)
 	}
-	e.authority = e.address
+	e.authority = dial.Authority(e.address)
 	return e, nil
 }
 
@@ -68,13 +69,4 @@ func parseEndpoints(texts []string, config *tls.Config) ([]endpoint, error) {
 		all = append(all, e)
 	}
 	return all, nil
-}
-
-// dial connects to host:port or unix:PATH. It ignores proxy settings.
-func dial(ctx context.Context, address string) (net.Conn, error) {
-	network := "tcp"
-	if path, ok := strings.CutPrefix(address, "unix:"); ok {
-		network, address = "unix", path
-	}
-	return (&net.Dialer{}).DialContext(ctx, network, address)
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"net/url"
 	"os"
 	"path/filepath"
 	"testing"
@@ -313,6 +314,10 @@ func TestExitStatus(t *testing.T) {
 }
 
 // Templates of the form "loopback and the address of the node" may name an address twice.
+func TestCheckListen_AcceptsAZone(t *testing.T) {
+	require.NoError(t, checkListen(url.URL{Scheme: "http", Host: "[fe80::1%eth0]:1"}))
+}
+
 func TestConfig_ARepeatedListenURLCountsOnce(t *testing.T) {
 	c, _, err := Parse([]string{"--listen-peer-urls=http://127.0.0.1:1,http://127.0.0.1:0,http://127.0.0.1:1,http://127.0.0.1:0"}, nil, nil)
 	require.NoError(t, err)

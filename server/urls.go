@@ -64,12 +64,13 @@ func checkListen(u url.URL) error {
 		return nil
 	}
 	host, port, err := net.SplitHostPort(u.Host)
+	_, notIP := netip.ParseAddr(host)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s: %w", u.String(), err)
 	case port == "":
 		return fmt.Errorf("%s: the port is missing", u.String())
-	case host != "localhost" && net.ParseIP(host) == nil:
+	case host != "localhost" && notIP != nil:
 		return fmt.Errorf("%s: expected an IP address or localhost to listen on, not a domain name", u.String())
 	}
 	return nil

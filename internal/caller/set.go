@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/status"
 
+	"etcd.alt/internal/dial"
 	"etcd.alt/internal/rpc"
 )
 
@@ -128,19 +128,31 @@ const (
 	firstPause, maxPause = 50 * time.Millisecond, 2 * time.Second
 )
 
-// routineConnect keeps a connection to a server until ctx ends.
+// routineConnect keeps a connection to a server until ctx ends. It logs the start and the end of each outage.
 func (s *Set) routineConnect(ctx context.Context, t Target) {
+	logger, down := s.logger.With(zap.String("endpoint", t.Address)), false
 	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, maxPause) {
 		began := time.Now()
+		greeted := false
 		nc, err := s.dial(ctx, t)
 		if err == nil {
-			err = s.run(ctx, nc, t.Name)
+			err = s.run(ctx, nc, t.Name, func() {
+				if down {
+					logger.Info("connected to member again")
+				}
+				greeted, down = true, false
+			})
 		}
 		if time.Since(began) > maxPause {
 			pause = firstPause
 		}
-		if ctx.Err() == nil {
-			s.logger.Debug("connection to a member has ended", zap.String("endpoint", t.Address), zap.Error(err))
+		switch {
+		case ctx.Err() != nil:
+		case greeted || down:
+			logger.Debug("connection to a member has ended", zap.Error(err))
+		default:
+			logger.Warn("failed to connect to member", zap.Error(err))
+			down = true
 		}
 		select {
 		case <-time.After(pause/2 + rand.N(pause)):
@@ -150,24 +162,17 @@ func (s *Set) routineConnect(ctx context.Context, t Target) {
 }
 
 func (s *Set) dial(ctx context.Context, t Target) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	network, address := "tcp", t.Address
-	if path, ok := strings.CutPrefix(address, "unix:"); ok {
-		network, address = "unix", path
-	}
-	nc, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	nc, err := dial.Dialer{Timeout: dialTimeout}.Dial(ctx, t.Address)
 	if err != nil || s.tls == nil {
 		return nc, err
 	}
 	config := s.tls().Clone()
 	config.NextProtos = []string{"h2"}
 	if config.ServerName == "" {
-		config.ServerName = t.Name
-		if host, _, err := net.SplitHostPort(t.Name); err == nil {
-			config.ServerName = host
-		}
+		config.ServerName = dial.ServerName(t.Name)
 	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
 	secure := tls.Client(nc, config)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		nc.Close()
@@ -177,8 +182,13 @@ func (s *Set) dial(ctx context.Context, t Target) (net.Conn, error) {
 }
 
 // run uses a connection until it fails or the Set is closed. When ctx ends, the connection is drained.
-func (s *Set) run(ctx context.Context, nc net.Conn, authority string) error {
-	c := newConn(nc, authority, s.change)
+// When the connection begins to take calls, run calls onReady on its own goroutine.
+func (s *Set) run(ctx context.Context, nc net.Conn, authority string, onReady func()) error {
+	c := newConn(nc, authority, func(c *conn, ready bool) {
+		if s.change(c, ready); ready {
+			onReady()
+		}
+	})
 	stop := context.AfterFunc(s.ctx, func() { c.fail(context.Canceled) })
 	defer stop()
 	return c.serve(s.probes, ctx.Done())

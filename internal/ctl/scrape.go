@@ -11,6 +11,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"etcd.alt/internal/dial"
 )
 
 // families are the metrics of a member, by name.
@@ -28,13 +30,14 @@ func (t *tool) scraper(endpoint string) (*scraper, error) {
 	if err != nil {
 		return nil, &failure{exitArguments, err}
 	}
-	dialer := &net.Dialer{Timeout: t.global.dialTimeout}
-	transport := &http.Transport{TLSClientConfig: config, DialContext: dialer.DialContext}
+	dialer := dial.Dialer{Timeout: t.global.dialTimeout}
+	transport := &http.Transport{TLSClientConfig: config}
+	transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.DialTCP(ctx, address) }
 	url := endpoint
 	switch scheme, path, ok := strings.Cut(endpoint, "://"); {
 	case ok && (scheme == "unix" || scheme == "unixs"):
 		url = map[string]string{"unix": "http", "unixs": "https"}[scheme] + "://localhost"
-		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return dialer.DialContext(ctx, "unix", path) }
+		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return dialer.Dial(ctx, "unix:"+path) }
 	case ok:
 	case config != nil:
 		url = "https://" + endpoint

@@ -16,6 +16,7 @@ import (
 
 	"etcd.alt/internal/cert"
 	"etcd.alt/internal/descriptors"
+	"etcd.alt/internal/dial"
 	"etcd.alt/internal/srv"
 )
 
@@ -150,20 +151,31 @@ func (s *settings) verify(ctx context.Context, client *cert.Client, u url.URL) (
 	for _, name := range []string{u.Hostname(), s.discoverySRV} {
 		config := client.Config()
 		config.ServerName = name
-		var c net.Conn
-		c, err = (&tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: config}).DialContext(ctx, "tcp", u.Host)
-		if err == nil {
-			return c.Close()
+		if err = handshake(ctx, u.Host, config); err == nil {
+			return nil
 		}
 	}
 	return err
+}
+
+// handshake makes a TLS connection, and closes it.
+func handshake(ctx context.Context, address string, config *tls.Config) error {
+	c, err := dial.Dialer{Timeout: dialTimeout}.DialTCP(ctx, address)
+	if err != nil {
+		return err
+	}
+	secure := tls.Client(c, config)
+	defer secure.Close()
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return secure.HandshakeContext(ctx)
 }
 
 // hostPort returns the address of an endpoint, which may be a URL.
 func hostPort(endpoint string) (string, error) {
 	address := endpoint
 	if _, rest, found := strings.Cut(endpoint, "://"); found {
-		address = strings.TrimSuffix(rest, "/")
+		address = dial.FromURL(strings.TrimSuffix(rest, "/"))
 	}
 	if host, port, err := net.SplitHostPort(address); err != nil || host == "" || port == "" {
 		return "", fmt.Errorf("%q: expected host:port or a URL", endpoint)

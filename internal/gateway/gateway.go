@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"etcd.alt/internal/dial"
 	"etcd.alt/internal/listen"
 )
 
@@ -39,7 +40,7 @@ type Options struct {
 type Gateway struct {
 	options   Options
 	endpoints []*endpoint
-	// dialTimeout bounds one attempt to connect to an endpoint. An endpoint that does not answer at
+	// dialTimeout bounds one attempt to connect to an address. An endpoint that does not answer at
 	// all must not hold up a client for the minutes that the kernel would try.
 	dialTimeout time.Duration
 	turn        atomic.Uint64 // round-robin counter over endpoints
@@ -239,7 +240,7 @@ func (g *Gateway) dial(e *endpoint) net.Conn {
 		return nil
 	}
 	e.unverified.Store(false)
-	c, err := (&net.Dialer{Timeout: g.dialTimeout}).DialContext(g.ctx, "tcp", e.address)
+	c, err := dial.Dialer{Timeout: g.dialTimeout}.DialTCP(g.ctx, e.address)
 	if g.ctx.Err() != nil {
 		if err == nil {
 			c.Close()

@@ -232,3 +232,11 @@ func TestSettings_VerifiesLateEndpoints(t *testing.T) {
 	}
 	require.Equal(t, map[string]int{"early": 6, "late": 6}, seen)
 }
+
+func TestHostPort_KeepsTheZone(t *testing.T) {
+	for _, text := range []string{"[fe80::1%eth0]:1", "http://[fe80::1%25eth0]:1"} {
+		address, err := hostPort(text)
+		require.NoError(t, err)
+		require.Equal(t, "[fe80::1%eth0]:1", address)
+	}
+}

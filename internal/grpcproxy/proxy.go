@@ -117,7 +117,7 @@ func New(c Config) (*Proxy, error) {
 	}
 	p.counts.register(p)
 	p.members.Store(&endpoints)
-	if p.conn, p.resolver, err = dial(&c, endpoints); err != nil {
+	if p.conn, p.resolver, err = connect(&c, endpoints); err != nil {
 		return nil, err
 	}
 	var config func() *tls.Config

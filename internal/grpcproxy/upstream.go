@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"etcd.alt/internal/cert"
+	"etcd.alt/internal/dial"
 )
 
 // patience is how long a call waits for a connection to a member before it fails with Unavailable. It is long enough
@@ -39,13 +40,13 @@ type endpoint struct {
 // Without a scheme the endpoint uses TLS if secure is set.
 func parseEndpoint(text string, secure bool) (endpoint, error) {
 	if !strings.Contains(text, "://") {
-		text = map[bool]string{false: "http://", true: "https://"}[secure] + text
+		text = map[bool]string{false: "http://", true: "https://"}[secure] + strings.Replace(dial.FromURL(text), "%", "%25", 1)
 	}
 	u, err := url.Parse(text)
 	if err != nil {
 		return endpoint{}, err
 	}
-	e := endpoint{address: u.Host, name: u.Host, secure: u.Scheme == "https" || u.Scheme == "unixs"}
+	e := endpoint{address: u.Host, name: dial.Authority(u.Host), secure: u.Scheme == "https" || u.Scheme == "unixs"}
 	switch u.Scheme {
 	case "unix", "unixs":
 		e.address, e.name = "unix:"+u.Host+u.Path, "localhost"
@@ -89,9 +90,9 @@ func state(endpoints []endpoint) resolver.State {
 	return s
 }
 
-// dial returns the connection to the members. Calls are distributed round-robin over the reachable members.
+// connect returns the connection to the members. Calls are distributed round-robin over the reachable members.
 // Endpoints may be replaced through the resolver.
-func dial(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, error) {
+func connect(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, error) {
 	r := manual.NewBuilderWithScheme("members")
 	r.InitialState(state(endpoints))
 	creds := insecure.NewCredentials()
@@ -101,11 +102,11 @@ func dial(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, 
 	options := []grpc.DialOption{
 		grpc.WithResolvers(r),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),
-		grpc.WithTransportCredentials(creds),
-		grpc.WithNoProxy(),
+		grpc.WithTransportCredentials(dial.FirstByteWithin(patience, creds)),
+		grpc.WithContextDialer(dial.Dialer{Timeout: patience}.Dial),
 		grpc.WithIdleTimeout(0),
 		grpc.WithDisableRetry(),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: patience}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: dial.LookupTimeout}),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec{}), grpc.MaxCallRecvMsgSize(c.MaxRecvBytes), grpc.MaxCallSendMsgSize(c.MaxSendBytes)),
 	}
 	if c.KeepAliveTime > 0 {

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -19,6 +18,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/dial"
 	"etcd.alt/internal/web"
 )
 
@@ -149,10 +149,7 @@ func (p *Proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 // get sends a GET request to a member over HTTP/1.1.
 func (p *Proxy) get(ctx context.Context, e endpoint, path, accept string) (*http.Response, error) {
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		if path, ok := strings.CutPrefix(e.address, "unix:"); ok {
-			return (&net.Dialer{}).DialContext(ctx, "unix", path)
-		}
-		return (&net.Dialer{}).DialContext(ctx, "tcp", e.address)
+		return dial.Dialer{}.Dial(ctx, e.address)
 	}}
 	scheme := "http"
 	if e.secure {

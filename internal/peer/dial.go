@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"time"
 
+	"etcd.alt/internal/dial"
 	"etcd.alt/internal/socket"
 )
 
@@ -17,19 +18,16 @@ import (
 // proxy.
 type dialer struct {
 	tls     func() *tls.Config // returns the settings for the next dial; may be nil
-	timeout time.Duration      // applies to connecting, and again to the TLS handshake
+	timeout time.Duration      // applies to connecting to one address, and again to the TLS handshake
 	local   netip.Addr         // the source address of connections; the system's choice if invalid
 }
 
 // client returns a client. Its connections end when one read or write takes too long. A read
 // timeout of 0 means no limit; write must be positive.
 func (d dialer) client(read, write time.Duration) *http.Client {
-	connect := &net.Dialer{Timeout: d.timeout}
-	if d.local.IsValid() {
-		connect.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(d.local, 0))
-	}
-	plain := func(ctx context.Context, network, address string) (net.Conn, error) {
-		c, err := connect.DialContext(ctx, network, address)
+	connect := dial.Dialer{Timeout: d.timeout, Local: d.local}
+	plain := func(ctx context.Context, _, address string) (net.Conn, error) {
+		c, err := connect.DialTCP(ctx, address)
 		if err != nil {
 			return nil, err
 		}
@@ -62,12 +60,8 @@ func (d dialer) shake(ctx context.Context, c net.Conn, address string) (net.Conn
 	if d.tls != nil {
 		config = d.tls()
 	}
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
 	if config.ServerName == "" {
-		config.ServerName = host
+		config.ServerName = dial.ServerName(address)
 	}
 	config.NextProtos = nil
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)

@@ -1,0 +1,127 @@
+// Package dial opens connections to members, also if DNS is slow or a name has dead addresses.
+//
+// net.Dialer has one timeout for the lookup and all addresses of a name, and tries the addresses of a family one after the
+// other. A short timeout then fails in each attempt, and a long one delays the next attempt after a host is back.
+package dial
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/netip"
+	"strings"
+	"sync"
+	"time"
+)
+
+// LookupTimeout limits the lookup of a name. A silent DNS server costs 5 s for each search domain, and a pod has three.
+const LookupTimeout = 30 * time.Second
+
+// stagger is how long an attempt to connect runs before the next address is tried beside it, as in RFC 8305.
+const stagger = 250 * time.Millisecond
+
+// Dialer has the settings of connections. The zero value is valid.
+type Dialer struct {
+	// Timeout limits the attempt to connect to one address. The lookup does not count. With 0, only the context limits it.
+	Timeout time.Duration
+	// Local is the source address of TCP connections. If it is invalid, the system chooses.
+	Local netip.Addr
+
+	// lookup and connect replace the system in tests.
+	lookup  func(ctx context.Context, host string) ([]net.IPAddr, error)
+	connect func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// Dial connects to host:port or unix:PATH. It ignores proxy settings. If no address of the host can be reached, the error is
+// that of the first one. Errors are of the type *net.OpError, with the Op "dial". No goroutine outlives the call.
+func (d Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if path, ok := strings.CutPrefix(address, "unix:"); ok {
+		return (&net.Dialer{Timeout: d.Timeout}).DialContext(ctx, "unix", path)
+	}
+	return d.DialTCP(ctx, address)
+}
+
+// DialTCP is like Dial for host:port alone, so the host may be named "unix".
+func (d Dialer) DialTCP(ctx context.Context, address string) (net.Conn, error) {
+	if d.lookup == nil {
+		system := &net.Dialer{Timeout: d.Timeout}
+		if d.Local.IsValid() {
+			system.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(d.Local, 0))
+		}
+		d.lookup, d.connect = net.DefaultResolver.LookupIPAddr, system.DialContext
+	}
+	host, port, err := net.SplitHostPort(address)
+	if _, notIP := netip.ParseAddr(host); err != nil || host == "" || notIP == nil {
+		return d.connect(ctx, "tcp", address)
+	}
+	addresses, err := d.resolve(ctx, host, port)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	return d.race(ctx, addresses)
+}
+
+// resolve returns the addresses of a host that can be reached from Local, at least one.
+func (d Dialer) resolve(ctx context.Context, host, port string) (addresses []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, LookupTimeout)
+	defer cancel()
+	found, err := d.lookup(ctx, host)
+	for _, ip := range found {
+		if !d.Local.IsValid() || d.Local.Unmap().Is4() == (ip.IP.To4() != nil) {
+			addresses = append(addresses, net.JoinHostPort(ip.String(), port))
+		}
+	}
+	if err == nil && len(addresses) == 0 {
+		err = &net.AddrError{Err: "no suitable address found", Addr: host}
+	}
+	return addresses, err
+}
+
+// attempt is the result for one address.
+type attempt struct {
+	index int
+	conn  net.Conn
+	err   error
+}
+
+// race returns the first connection to any of the addresses. The next attempt begins after stagger, or after a failure.
+func (d Dialer) race(ctx context.Context, addresses []string) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
+	results := make(chan attempt)
+	var winner net.Conn
+	errs := make([]error, len(addresses))
+	for begun, running := 0, 0; ; {
+		var next <-chan time.Time
+		if index := begun; winner == nil && index < len(addresses) {
+			attempts.Go(func() {
+				conn, err := d.connect(ctx, "tcp", addresses[index])
+				results <- attempt{index, conn, err}
+			})
+			begun, running, next = begun+1, running+1, time.After(stagger)
+		}
+		if running == 0 {
+			break
+		}
+		select {
+		case <-next:
+		case a := <-results:
+			running--
+			switch {
+			case a.err != nil:
+				errs[a.index] = a.err
+			case winner != nil:
+				_ = a.conn.Close() // it was never used
+			default:
+				winner = a.conn
+				cancel()
+			}
+		}
+	}
+	if winner != nil {
+		return winner, nil
+	}
+	return nil, cmp.Or(errs...)
+}
