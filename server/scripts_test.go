@@ -26,4 +26,9 @@ func TestDataDirectory_IsAsScriptsExpect(t *testing.T) {
 	entries, err := os.ReadDir(c.DataDir)
 	require.NoError(t, err)
 	require.Len(t, entries, 1)
+
+	// Without the pointer, the placeholder must not pass for data of upstream.
+	require.NoError(t, os.Remove(filepath.Join(c.DataDir, "member", "current")))
+	_, err = Start(t.Context(), c, zap.NewNop())
+	require.ErrorContains(t, err, "the data is incomplete")
 }

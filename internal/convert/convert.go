@@ -212,7 +212,8 @@ func (c *conversion) theirs() (bool, error) {
 			return false, err
 		}
 	}
-	return c.exists(c.path(memberDir, databaseFile))
+	there, err := c.exists(c.path(memberDir, databaseFile))
+	return there && !datadir.HasPlaceholder(c.FS, c.Path), err
 }
 
 func (c *conversion) path(names ...string) string {

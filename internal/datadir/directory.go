@@ -91,7 +91,7 @@ func (d *directory) lockLog() error {
 	}
 	var ok bool
 	if d.unlockLog, ok = lockDirectory(d.log); !ok {
-		return fmt.Errorf("the log in %s is %w: a copy of a data directory needs a copy of its --wal-dir", d.log, ErrInUse)
+		return fmt.Errorf("the log in %s is %w, such as etcdutl dump-log or another member: a copy of a data directory needs a copy of its --wal-dir", d.log, ErrInUse)
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,43 +15,33 @@ const LockFile = "lock"
 // ErrInUse is returned for a directory that another process has locked.
 var ErrInUse = errors.New("in use by another process")
 
-// lockAttempts limits how often Lock finds that the lock file was replaced.
-const lockAttempts = 10
-
-// Lock locks the data directory path, or returns an error that wraps ErrInUse. unlock also deletes the lock file,
+// Lock locks the data directory path, or returns an error that wraps ErrInUse. On Linux, unlock also deletes the lock file,
 // because scripts expect an empty directory after they have moved homeDir away.
 func Lock(disk vfs.FS, path string) (unlock func() error, err error) {
-	disk = Private(disk)
 	name := disk.PathJoin(path, LockFile)
-	for range lockAttempts {
-		before, _ := os.Stat(name) // nil if the file is missing; Lock then creates it, and reports other errors
-		lock, err := disk.Lock(name)
-		if err != nil {
-			return nil, lockError(path, name, err)
-		}
-		if vfs.Root(disk) != vfs.Default { // os.SameFile knows only real files, so this file stays
-			return lock.Close, nil
-		}
-		// The last holder may have deleted the file between its opening and its locking. Such a lock excludes no process.
-		if isAt(before, name) {
-			return func() error {
-				if isAt(before, name) { // else the directory was moved, and the name may belong to another process
-					_ = disk.Remove(name) // a file that stays does no harm
-				}
-				return lock.Close()
-			}, nil
-		}
-		if err := lock.Close(); err != nil {
-			return nil, wrap(err)
-		}
+	unlock, err = lockFile(disk, name)
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) { // the file is missing, so no member runs
+		_ = disk.Remove(ReservePath(disk, path)) // if that fails, so does the next attempt
+		unlock, err = lockFile(disk, name)
 	}
-	return nil, fmt.Errorf("--data-dir %s is %w: %s is replaced again and again", path, ErrInUse, name)
+	if err != nil {
+		return nil, lockError(path, name, err)
+	}
+	return unlock, nil
 }
 
-// isAt reports whether name is still the given file.
-func isAt(file fs.FileInfo, name string) bool {
-	now, err := os.Stat(name)
-	return err == nil && os.SameFile(file, now)
+// lockFile locks a file, which it creates if necessary.
+func lockFile(disk vfs.FS, name string) (unlock func() error, err error) {
+	if vfs.Root(disk) == vfs.Default {
+		if unlock, err := lockTransient(name); !errors.Is(err, errors.ErrUnsupported) {
+			return unlock, err
+		}
+	}
+	lock, err := Private(disk).Lock(name)
+	if err != nil {
+		return nil, err
+	}
+	return lock.Close, nil
 }
 
 // lockError describes the error of locking the file lock in the data directory path. The result wraps ErrInUse, unless

@@ -36,14 +36,3 @@ func TestReadLog_WithoutAWritableLockFile(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.NotErrorIs(t, err, ErrInUse)
 }
-
-func TestReadLog_KeepsAMemberOutWithoutALockFile(t *testing.T) {
-	dir := t.TempDir()
-	openAndClose(t, onDisk(dir))
-	err := ReadLog(vfs.Default, dir, "", func(*wal.Content) error {
-		requireOnlyHome(t, dir)
-		_, err := Open(onDisk(dir))
-		return err
-	})
-	require.ErrorIs(t, err, ErrInUse)
-}

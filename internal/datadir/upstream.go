@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"regexp"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"etcd.alt/internal/wal"
 )
 
@@ -31,7 +33,7 @@ func (d *directory) refuseUpstream() error {
 	if err != nil {
 		return err
 	}
-	store = store && !d.hasPlaceholder()
+	store = store && !HasPlaceholder(d.fs, d.path)
 	ours, err := d.exists(d.file(currentFile))
 	if err != nil {
 		return err
@@ -93,8 +95,9 @@ const placeholder = "This file is no database and NO BACKUP. It exists for scrip
 
 func (d *directory) upstreamDatabase() string { return d.fs.PathJoin(d.home, upstreamStore, "db") }
 
-// hasPlaceholder reports whether the placeholder is in the place of upstream's database.
-func (d *directory) hasPlaceholder() bool {
+// HasPlaceholder reports whether the file in the place of upstream's database is that of Options.Placeholder.
+func HasPlaceholder(disk vfs.FS, dataDir string) bool {
+	d := &directory{fs: disk, home: disk.PathJoin(dataDir, homeDir)}
 	path := d.upstreamDatabase()
 	if info, err := d.fs.Stat(path); err != nil || info.Size() != int64(len(placeholder)) {
 		return false

@@ -44,6 +44,12 @@ func onSite(t *testing.T, test func(s *site)) {
 // path returns a path on the disk.
 func (s *site) path(name string) string { return filepath.Join(s.disk.Dir(), name) }
 
+// has reports whether a file is on the disk.
+func (s *site) has(name string) bool {
+	_, err := os.Stat(s.path(name))
+	return err == nil
+}
+
 // member returns a stopped member with the data directory name on the disk.
 func (s *site) member(name string, args ...string) *member.Member {
 	m := member.Of(s.t, filepath.Join(s.bin, "etcd"))

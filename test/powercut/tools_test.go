@@ -3,7 +3,6 @@ package powercut
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -39,8 +38,8 @@ func TestRestore_IsCompleteOrRefused(t *testing.T) {
 		for round := range s.rounds {
 			name := fmt.Sprint(round)
 			succeeded := s.cutPowerDuring(s.command("etcdutl", restore(name)...), took)
-			if _, err := os.Stat(s.path(name)); err != nil && !succeeded {
-				continue
+			if !succeeded && !s.has(name+"/member/restoring") && !s.has(name+"/member/current") {
+				continue // the cut came before the restore had written anything
 			}
 			m := s.member(name)
 			m.Launch()

@@ -2,6 +2,7 @@
 package smalldisk
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -48,6 +49,9 @@ func runAgain(t *testing.T, namespaces *syscall.SysProcAttr) {
 	}
 	t.Logf("%s", out)
 	require.NoError(t, err, "in a process with mounts of its own")
+	if bytes.Contains(out, []byte("--- SKIP: "+t.Name()+" ")) {
+		t.SkipNow()
+	}
 }
 
 // Resize changes the size of a disk of Run.
