@@ -62,18 +62,26 @@ func TestEndpointsAreRead(t *testing.T) {
 
 // A load balancer may accept a connection for a member that hangs. The next connection may reach another one.
 func TestDialTimeout_EndsASilentConnection(t *testing.T) {
-	l, err := member.Listen()
+	certFile, keyFile := member.Certificate(t)
+	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
 	require.NoError(t, err)
-	defer l.Close()
-	c, err := New(t.Context(), Config{Endpoints: []string{l.Addr().String()}, DialTimeout: 100 * time.Millisecond})
-	require.NoError(t, err)
-	defer c.Close()
-	conn, err := l.Accept()
-	require.NoError(t, err)
-	defer conn.Close()
-	require.NoError(t, conn.SetReadDeadline(time.Now().Add(dial.LookupTimeout/2)))
-	_, err = io.Copy(io.Discard, conn)
-	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
+	for _, config := range []*tls.Config{nil, {RootCAs: member.Trusting(t, certFile)}} {
+		l, err := member.Listen()
+		require.NoError(t, err)
+		defer l.Close()
+		if config != nil {
+			l = tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}})
+		}
+		c, err := New(t.Context(), Config{Endpoints: []string{l.Addr().String()}, TLS: config, DialTimeout: 300 * time.Millisecond})
+		require.NoError(t, err)
+		defer c.Close()
+		conn, err := l.Accept()
+		require.NoError(t, err)
+		defer conn.Close()
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(dial.LookupTimeout/2)))
+		_, err = io.Copy(io.Discard, conn)
+		require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
+	}
 }
 
 func TestConfigIsChecked(t *testing.T) {

@@ -30,7 +30,8 @@ type Config struct {
 	AutoSyncInterval time.Duration
 
 	// DialTimeout bounds one attempt to connect, the login of New, and Reach. The default is 20 s. Without DialOptions,
-	// an attempt has this time for the connection, and again for the member's first byte; its DNS lookup may take 30 s.
+	// an attempt has this time for the connection, and again for the member's first byte. The latter grows after each timeout.
+	// The DNS lookup may take 30 s.
 	// Without a login New does not wait for a connection.
 	DialTimeout time.Duration
 	// DialKeepAliveTime is the time after which a silent connection is pinged. The default 0 disables

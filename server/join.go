@@ -32,7 +32,7 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 	var lists []said
 	var why []error
 	var listed listedID
-	err := m.askOthers(ctx, named, self, func(client *peer.Client, s said) (patience time.Duration, err error) {
+	err := m.askOthers(ctx, named, self, joinTimeout, func(client *peer.Client, s said) (patience time.Duration, err error) {
 		own, err := urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs)
 		if own >= 0 && len(s.members[own].ClientURLs) > 0 && removedSince(ctx, client, &s, s.members[own].ID) {
 			own, err = urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs)
@@ -115,9 +115,10 @@ const newTimeout = 10 * time.Second
 // checkNew asks the other members of a new cluster whether this one has started before. If it has,
 // it has lost its data and its votes, and must not vote again. A member that does not answer is
 // assumed not to have seen this one start. If no member of this cluster with data has answered and an error may be temporary,
-// checkNew asks again.
+// checkNew asks again. It waits longer for DNS, because the member's streams do so, too, and it could then vote.
 func (m *Member) checkNew(ctx context.Context, members []member.Member, self member.Member) error {
-	ctx, cancel := context.WithTimeout(ctx, newTimeout)
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, peer.LookupTimeout+newTimeout)
 	defer cancel()
 	var ids []uint64
 	for _, one := range members {
@@ -125,18 +126,22 @@ func (m *Member) checkNew(ctx context.Context, members []member.Member, self mem
 	}
 	cluster := member.ClusterID(ids)
 	for {
-		var answered bool
+		var answered, silentDNS bool
 		var temporary error
-		err := m.askOthers(ctx, members, self, func(_ *peer.Client, s said) (time.Duration, error) {
-			if answered = answered || s.cluster == cluster && len(s.members) > 0; isTemporary(s.err) {
-				temporary = s.err
+		err := m.askOthers(ctx, members, self, newTimeout, func(_ *peer.Client, s said) (patience time.Duration, err error) {
+			if answered = answered || s.cluster == cluster && len(s.members) > 0; answered {
+				patience = max(newTimeout-time.Since(began), time.Second)
 			}
-			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
+			if isTemporary(s.err) {
+				lookup, ok := errors.AsType[*net.DNSError](s.err)
+				temporary, silentDNS = s.err, silentDNS || ok && lookup.Timeout()
+			}
+			return patience, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
 		})
 		if err != nil || answered || temporary == nil {
 			return err
 		}
-		if !pause(ctx) {
+		if time.Since(began) >= newTimeout && !silentDNS || !pause(ctx) {
 			m.logger.Warn("cannot check whether this member has already been bootstrapped: no member with data has answered", zap.Error(temporary))
 			return nil
 		}
@@ -162,13 +167,13 @@ type said struct {
 
 // askOthers asks all other members for the member list, concurrently, and passes each answer to hear. It stops
 // when all have answered or hear fails. The first non-zero patience that hear returns is a timeout for the
-// remaining answers.
-func (m *Member) askOthers(ctx context.Context, members []member.Member, self member.Member, hear func(*peer.Client, said) (patience time.Duration, err error)) error {
-	dial, err := m.config.peerClientTLS(m.logger.Named("peer-tls"))
+// remaining answers. answerTimeout limits each request, without its lookup.
+func (m *Member) askOthers(ctx context.Context, members []member.Member, self member.Member, answerTimeout time.Duration, hear func(*peer.Client, said) (patience time.Duration, err error)) error {
+	secure, err := m.config.peerClientTLS(m.logger.Named("peer-tls"))
 	if err != nil {
 		return err
 	}
-	client := peer.NewClient(peer.ClientConfig{TLS: dial, DialTimeout: m.config.peerDialTimeout(), LocalAddr: m.config.dialFrom()})
+	client := peer.NewClient(peer.ClientConfig{TLS: secure, DialTimeout: m.config.peerDialTimeout(), AnswerTimeout: answerTimeout, LocalAddr: m.config.dialFrom()})
 	defer client.Close()
 	var asking sync.WaitGroup
 	defer asking.Wait()

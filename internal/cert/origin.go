@@ -3,10 +3,14 @@ package cert
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // checkOrigin returns an error if a certificate has host names or addresses and remote matches none of them.
@@ -17,22 +21,65 @@ func checkOrigin(ctx context.Context, c *x509.Certificate, remote net.Addr) erro
 	if !ok || len(c.IPAddresses)+len(c.DNSNames) == 0 {
 		return nil
 	}
-	if slices.ContainsFunc(c.IPAddresses, at.IP.Equal) ||
-		slices.ContainsFunc(c.DNSNames, func(name string) bool { return comesFrom(ctx, name, at.IP) }) {
+	if slices.ContainsFunc(c.IPAddresses, at.IP.Equal) {
 		return nil
 	}
-	return fmt.Errorf("the certificate %q is not for the address %s that it comes from (it is for %s%s)", c.Subject, at.IP, c.IPAddresses, c.DNSNames)
+	found, failure := anyMatches(ctx, c.DNSNames, func(ctx context.Context, name string) (bool, error) { return comesFrom(ctx, name, at.IP) })
+	if found {
+		return nil
+	}
+	err := fmt.Errorf("the certificate %q is not for the address %s that it comes from (it is for %s%s)", c.Subject, at.IP, c.IPAddresses, c.DNSNames)
+	if failure != nil {
+		return fmt.Errorf("%w, or DNS has failed: %w", err, failure)
+	}
+	return err
 }
 
-// comesFrom reports whether an address belongs to a host name.
-func comesFrom(ctx context.Context, name string, ip net.IP) bool {
-	suffix, wild := strings.CutPrefix(name, "*")
-	if !wild {
-		found, _ := net.DefaultResolver.LookupIPAddr(ctx, name) // a failed lookup does not match
-		return slices.ContainsFunc(found, func(a net.IPAddr) bool { return a.IP.Equal(ip) })
+// mostLookups limits the concurrent lookups for one certificate.
+const mostLookups = 8
+
+// anyMatches reports whether matches is true for one of the names. The calls are concurrent, because all must fit into the
+// timeout of a handshake. Without a match, anyMatches also returns the first error.
+func anyMatches(ctx context.Context, names []string, matches func(context.Context, string) (bool, error)) (bool, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var found atomic.Bool
+	var lookups errgroup.Group
+	lookups.SetLimit(mostLookups)
+	for _, name := range names {
+		lookups.Go(func() error {
+			if found.Load() {
+				return nil
+			}
+			ok, err := matches(ctx, name)
+			if ok {
+				found.Store(true)
+				cancel()
+			}
+			return err
+		})
 	}
-	found, _ := net.DefaultResolver.LookupAddr(ctx, ip.String())
-	return slices.ContainsFunc(found, func(host string) bool { return under(strings.TrimSuffix(host, "."), suffix) })
+	if err := lookups.Wait(); !found.Load() {
+		return false, err
+	}
+	return true, nil
+}
+
+// comesFrom reports whether an address belongs to a host name. A name that does not exist is no error.
+func comesFrom(ctx context.Context, name string, ip net.IP) (ok bool, err error) {
+	if suffix, wild := strings.CutPrefix(name, "*"); wild {
+		var hosts []string
+		hosts, err = net.DefaultResolver.LookupAddr(ctx, ip.String())
+		ok = slices.ContainsFunc(hosts, func(host string) bool { return under(strings.TrimSuffix(host, "."), suffix) })
+	} else {
+		var addresses []net.IPAddr
+		addresses, err = net.DefaultResolver.LookupIPAddr(ctx, name)
+		ok = slices.ContainsFunc(addresses, func(a net.IPAddr) bool { return a.IP.Equal(ip) })
+	}
+	if lookup, is := errors.AsType[*net.DNSError](err); is && lookup.IsNotFound {
+		err = nil
+	}
+	return ok, err
 }
 
 // under reports whether a host has exactly one label before a suffix, which begins with a dot.

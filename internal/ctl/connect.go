@@ -18,6 +18,7 @@ import (
 
 	"etcd.alt/client"
 	"etcd.alt/internal/cert"
+	"etcd.alt/internal/dial"
 )
 
 // connect returns a client for the configured endpoints. The caller closes it.
@@ -80,14 +81,16 @@ func (t *tool) reach(ctx context.Context) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	var c *client.Client // it stays, because a new one would begin a slow lookup again
 	logged := ""
 	for {
-		c, err := newClient(ctx, config)
-		if err == nil {
+		if c == nil {
+			c, err = newClient(ctx, config)
+		}
+		if c != nil {
 			if err = c.Reach(ctx); err == nil || ctx.Err() != nil {
 				return c, nil
 			}
-			c.Close()
 		} else if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return nil, err // for example after a refused login
 		}
@@ -137,7 +140,7 @@ func (t *tool) config(endpoints []string) (client.Config, error) {
 func (t *tool) endpoints(ctx context.Context) ([]string, error) {
 	g := &t.global
 	if g.discoverySRV != "" {
-		ctx, cancel := context.WithTimeout(ctx, g.dialTimeout)
+		ctx, cancel := context.WithTimeout(ctx, max(g.dialTimeout, dial.LookupTimeout))
 		defer cancel()
 		all, err := client.SRV{Domain: g.discoverySRV, Service: g.discoverySRVName, Insecure: g.insecureDiscovery}.Endpoints(ctx)
 		if err != nil {

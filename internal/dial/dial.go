@@ -5,12 +5,10 @@
 package dial
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/netip"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -33,7 +31,7 @@ type Dialer struct {
 }
 
 // Dial connects to host:port or unix:PATH. It ignores proxy settings. If no address of the host can be reached, the error is
-// that of the first one. Errors are of the type *net.OpError, with the Op "dial". No goroutine outlives the call.
+// that of the first one. Errors are of the type *net.OpError, with the Op "dial".
 func (d Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {
 		return (&net.Dialer{Timeout: d.Timeout}).DialContext(ctx, "unix", path)
@@ -58,7 +56,10 @@ func (d Dialer) DialTCP(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
-	return d.race(ctx, addresses)
+	conn, _, err := First(ctx, len(addresses), stagger, func(ctx context.Context, i int) (net.Conn, error) {
+		return d.connect(ctx, "tcp", addresses[i])
+	})
+	return conn, err
 }
 
 // resolve returns the addresses of a host that can be reached from Local, at least one.
@@ -75,53 +76,4 @@ func (d Dialer) resolve(ctx context.Context, host, port string) (addresses []str
 		err = &net.AddrError{Err: "no suitable address found", Addr: host}
 	}
 	return addresses, err
-}
-
-// attempt is the result for one address.
-type attempt struct {
-	index int
-	conn  net.Conn
-	err   error
-}
-
-// race returns the first connection to any of the addresses. The next attempt begins after stagger, or after a failure.
-func (d Dialer) race(ctx context.Context, addresses []string) (net.Conn, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var attempts sync.WaitGroup
-	defer attempts.Wait()
-	results := make(chan attempt)
-	var winner net.Conn
-	errs := make([]error, len(addresses))
-	for begun, running := 0, 0; ; {
-		var next <-chan time.Time
-		if index := begun; winner == nil && index < len(addresses) {
-			attempts.Go(func() {
-				conn, err := d.connect(ctx, "tcp", addresses[index])
-				results <- attempt{index, conn, err}
-			})
-			begun, running, next = begun+1, running+1, time.After(stagger)
-		}
-		if running == 0 {
-			break
-		}
-		select {
-		case <-next:
-		case a := <-results:
-			running--
-			switch {
-			case a.err != nil:
-				errs[a.index] = a.err
-			case winner != nil:
-				_ = a.conn.Close() // it was never used
-			default:
-				winner = a.conn
-				cancel()
-			}
-		}
-	}
-	if winner != nil {
-		return winner, nil
-	}
-	return nil, cmp.Or(errs...)
 }

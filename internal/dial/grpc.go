@@ -4,50 +4,71 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/credentials"
 )
 
-// FirstByteWithin returns credentials whose connections fail if the server sends nothing within timeout. gRPC has one
-// limit for the lookup and the handshakes. That limit must be long for slow DNS, and then a member that hangs behind a
-// load balancer would hold the client as long.
+// FirstByteWithin returns credentials whose connections fail unless the server's first byte of HTTP/2 arrives within timeout.
+// gRPC has one limit for the lookup and the handshakes. That limit must be long for slow DNS, and then a member that hangs
+// behind a load balancer would hold the client as long.
+//
+// The load balancer may also be slow itself. So each such failure adds timeout to the limit, until a connection succeeds.
 func FirstByteWithin(timeout time.Duration, c credentials.TransportCredentials) credentials.TransportCredentials {
-	return firstByte{c, timeout}
+	return firstByte{c, timeout, new(atomic.Int64)}
 }
 
 type firstByte struct {
 	credentials.TransportCredentials
 	timeout time.Duration
+	added   *atomic.Int64 // nanoseconds
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (f firstByte) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if err := conn.SetReadDeadline(time.Now().Add(f.timeout)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(f.timeout).Add(time.Duration(f.added.Load()))); err != nil {
 		return nil, nil, err
 	}
-	return f.TransportCredentials.ClientHandshake(ctx, authority, &firstByteConn{Conn: conn})
+	conn, info, err := f.TransportCredentials.ClientHandshake(ctx, authority, conn)
+	if err != nil {
+		f.note(err)
+		return nil, nil, err
+	}
+	return &firstByteConn{Conn: conn, limit: f}, info, nil
 }
 
 // Clone implements credentials.TransportCredentials.
 func (f firstByte) Clone() credentials.TransportCredentials {
-	return firstByte{f.TransportCredentials.Clone(), f.timeout}
+	return FirstByteWithin(f.timeout, f.TransportCredentials.Clone())
+}
+
+// note lengthens the limit if it has caused err.
+func (f firstByte) note(err error) {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		f.added.Add(int64(f.timeout))
+	}
 }
 
 // firstByteConn clears its read deadline when the first byte arrives. One goroutine reads at a time.
 type firstByteConn struct {
 	net.Conn
+	limit   firstByte
 	arrived bool
 }
 
 // Read implements net.Conn.
 func (c *firstByteConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 && !c.arrived {
+	switch {
+	case c.arrived:
+	case n == 0:
+		c.limit.note(err)
+	default:
 		c.arrived = true
-		if failed := c.SetReadDeadline(time.Time{}); failed != nil {
-			return n, errors.Join(err, failed)
-		}
+		c.limit.added.Store(0)
+		_ = c.SetReadDeadline(time.Time{}) // it fails only on a closed connection, as the next read will
 	}
 	return n, err
 }

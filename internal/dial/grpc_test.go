@@ -11,20 +11,28 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-func TestFirstByteWithin_LimitsOnlyTheFirstByte(t *testing.T) {
-	for first, want := range map[time.Duration]error{time.Second: nil, 3 * time.Second: os.ErrDeadlineExceeded} {
-		synctest.Test(t, func(t *testing.T) {
+func TestFirstByteWithin_GrowsUntilAConnectionSucceeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout, first = 2 * time.Second, 5 * time.Second
+		creds := FirstByteWithin(timeout, insecure.NewCredentials()).Clone()
+		for _, takes := range []time.Duration{timeout, 2 * timeout, first, timeout} {
 			near, far := net.Pipe()
-			defer near.Close()
+			began := time.Now()
 			for _, at := range []time.Duration{first, time.Hour} {
 				defer time.AfterFunc(at, func() { _, _ = far.Write([]byte{1}) }).Stop()
 			}
-			c, _, err := FirstByteWithin(2*time.Second, insecure.NewCredentials()).Clone().ClientHandshake(t.Context(), "member", near)
+			c, _, err := creds.ClientHandshake(t.Context(), "member", near)
 			require.NoError(t, err)
-			for range 2 {
+			_, err = c.Read(make([]byte, 1))
+			require.Equal(t, takes, time.Since(began))
+			if takes == first {
+				require.NoError(t, err)
 				_, err = c.Read(make([]byte, 1))
-				require.ErrorIs(t, err, want)
+				require.NoError(t, err, "only the first byte has a limit")
+			} else {
+				require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 			}
-		})
-	}
+			require.NoError(t, c.Close())
+		}
+	})
 }

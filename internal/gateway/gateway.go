@@ -43,7 +43,8 @@ type Gateway struct {
 	// dialTimeout bounds one attempt to connect to an address. An endpoint that does not answer at
 	// all must not hold up a client for the minutes that the kernel would try.
 	dialTimeout time.Duration
-	turn        atomic.Uint64 // round-robin counter over endpoints
+	dialTCP     func(ctx context.Context, address string) (net.Conn, error) // tests replace it
+	turn        atomic.Uint64                                               // round-robin counter over endpoints
 	ctx         context.Context
 	cancel      context.CancelFunc
 	tasks       sync.WaitGroup
@@ -73,6 +74,9 @@ func New(o Options) (*Gateway, error) {
 		return nil, fmt.Errorf("the retry delay must be positive, got %v", o.RetryDelay)
 	}
 	g := &Gateway{options: o, dialTimeout: dialTimeout}
+	g.dialTCP = func(ctx context.Context, address string) (net.Conn, error) {
+		return dial.Dialer{Timeout: g.dialTimeout}.DialTCP(ctx, address)
+	}
 	for _, address := range o.Endpoints {
 		g.endpoints = append(g.endpoints, &endpoint{address: address})
 	}
@@ -221,12 +225,25 @@ func (g *Gateway) connect() net.Conn {
 			up = append(up, e)
 		}
 	}
+	var order []*endpoint
 	for _, list := range [][]*endpoint{up, down, unverified} {
 		for i := range list {
-			if c := g.dial(list[(first+i)%len(list)]); c != nil {
-				return c
+			order = append(order, list[(first+i)%len(list)])
+		}
+	}
+	// A lookup may take longer than dialTimeout. It continues beside the next endpoint, whose lookup may be as slow.
+	took := make([]time.Duration, len(order))
+	c, winner, err := dial.First(g.ctx, len(order), g.dialTimeout, func(ctx context.Context, i int) (net.Conn, error) {
+		defer func(began time.Time) { took[i] = time.Since(began) }(time.Now())
+		return g.dial(ctx, order[i])
+	})
+	if err == nil {
+		for i, e := range order[:min(winner, len(up))] {
+			if took[i] >= g.dialTimeout {
+				g.record(e, errOvertaken)
 			}
 		}
+		return c
 	}
 	if g.ctx.Err() == nil {
 		g.options.Logger.Warn("closed a connection: no endpoint can be reached", zap.Strings("endpoints", g.options.Endpoints))
@@ -234,30 +251,35 @@ func (g *Gateway) connect() net.Conn {
 	return nil
 }
 
-// dial connects to an endpoint, and records whether it is up.
-func (g *Gateway) dial(e *endpoint) net.Conn {
-	if e.unverified.Load() && g.options.Unverified[e.address](g.ctx) != nil {
-		return nil
+var errOvertaken = errors.New("another endpoint has answered first")
+
+// dial connects to an endpoint. Unless ctx ends, it records whether the endpoint is up.
+func (g *Gateway) dial(ctx context.Context, e *endpoint) (net.Conn, error) {
+	if e.unverified.Load() {
+		if err := g.options.Unverified[e.address](ctx); err != nil {
+			return nil, err
+		}
+		e.unverified.Store(false)
 	}
-	e.unverified.Store(false)
-	c, err := dial.Dialer{Timeout: g.dialTimeout}.DialTCP(g.ctx, e.address)
-	if g.ctx.Err() != nil {
+	c, err := g.dialTCP(ctx, e.address)
+	if ctx.Err() != nil {
 		if err == nil {
 			c.Close()
 		}
-		return nil
+		return nil, ctx.Err()
 	}
-	if was := e.down.Swap(err != nil); was != (err != nil) {
-		if err != nil {
-			g.options.Logger.Warn("deactivated endpoint", zap.String("endpoint", e.address), zap.Duration("retry-delay", g.options.RetryDelay), zap.Error(err))
-		} else {
-			g.options.Logger.Info("reactivated endpoint", zap.String("endpoint", e.address))
-		}
+	g.record(e, err)
+	return c, err
+}
+
+// record notes the result of an attempt to reach an endpoint, and logs a change.
+func (g *Gateway) record(e *endpoint, err error) {
+	switch was := e.down.Swap(err != nil); {
+	case err != nil && !was:
+		g.options.Logger.Warn("deactivated endpoint", zap.String("endpoint", e.address), zap.Duration("retry-delay", g.options.RetryDelay), zap.Error(err))
+	case err == nil && was:
+		g.options.Logger.Info("reactivated endpoint", zap.String("endpoint", e.address))
 	}
-	if err != nil {
-		return nil
-	}
-	return c
 }
 
 // routineRetry tries the endpoints that are down. It ends with the Gateway.
@@ -274,7 +296,7 @@ func (g *Gateway) routineRetry() {
 		for _, e := range g.endpoints {
 			if e.down.Load() {
 				attempts.Go(func() {
-					if c := g.dial(e); c != nil {
+					if c, err := g.dial(g.ctx, e); err == nil {
 						c.Close()
 					}
 				})

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -239,4 +240,27 @@ func TestHostPort_KeepsTheZone(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "[fe80::1%eth0]:1", address)
 	}
+}
+
+func TestGateway_DoesNotWaitForALookupThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, err := New(Options{Endpoints: []string{"hangs:1", "slow:1"}, RetryDelay: time.Hour, Logger: zaptest.NewLogger(t)})
+		require.NoError(t, err)
+		defer g.Close()
+		const lookup = 5 * time.Second
+		g.dialTCP = func(ctx context.Context, address string) (net.Conn, error) {
+			select {
+			case <-time.After(map[string]time.Duration{"hangs:1": time.Minute, "slow:1": lookup}[address]):
+				c, _ := net.Pipe()
+				return c, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		for _, takes := range []time.Duration{dialTimeout + lookup, lookup, lookup} {
+			began := time.Now()
+			require.NoError(t, g.connect().Close())
+			require.Equal(t, takes, time.Since(began))
+		}
+	})
 }

@@ -22,7 +22,9 @@ type ClientConfig struct {
 	// TLS returns the settings for the next dial of an https URL; the dialer may modify them. Nil means the
 	// system's certificate authorities. If the settings have a ServerName, it is used for all members.
 	TLS         func() *tls.Config
-	DialTimeout time.Duration // timeout for connecting; 2 s when 0
+	DialTimeout time.Duration // timeout for connecting to one address; 2 s when 0
+	// AnswerTimeout, unless 0, limits the time from a request to the headers of its answer.
+	AnswerTimeout time.Duration
 	// LocalAddr is the address from which members are dialed. The zero value leaves the
 	// choice to the system.
 	LocalAddr netip.Addr
@@ -46,6 +48,7 @@ func NewClient(cfg ClientConfig) *Client {
 		cfg.DialTimeout = 2 * time.Second
 	}
 	c := &Client{http: dialer{tls: cfg.TLS, timeout: cfg.DialTimeout, local: cfg.LocalAddr}.client(0, usual.post), cluster: cfg.ClusterID, bulk: usual.bulk}
+	c.http.Transport.(*http.Transport).ResponseHeaderTimeout = cfg.AnswerTimeout
 	c.leases.Store(&leasePools{})
 	return c
 }

@@ -419,7 +419,7 @@ func TestRemoval_IsReportedOnlyByTheOwnCluster(t *testing.T) {
 		defer server.Close()
 		a := start(t, 1, listen(t))
 		require.NoError(t, a.AddRemote(2, []string{server.URL}))
-		_, streamErr := a.link(2).dial(server.URL, streamMessage)
+		_, streamErr := a.link(2).dial(t.Context(), server.URL, streamMessage)
 		for _, err := range []error{streamErr, a.link(2).pipeline.post(beat(1, 2, 0))} {
 			require.Error(t, err)
 			assert.Equal(t, cluster == formatID(testCluster), errors.Is(err, errRemoved), "cluster %q: %v", cluster, err)

@@ -7,12 +7,17 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"etcd.alt/internal/dial"
 	"etcd.alt/internal/socket"
 )
+
+// LookupTimeout limits the DNS lookup for a connection. It is no part of the DialTimeout.
+const LookupTimeout = dial.LookupTimeout
 
 // dialer makes HTTP clients. They speak HTTP/1.1, follow no redirects and use no
 // proxy.
@@ -52,6 +57,25 @@ func (d dialer) client(read, write time.Duration) *http.Client {
 	}
 	tr.Protocols.SetHTTP1(true)
 	return &http.Client{Transport: tr, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+var errSlowLookup = errors.New("the DNS lookup takes too long")
+
+// withLookupTimeout returns a context for one request. It calls cancel if the request still waits for DNS after timeout.
+// The lookup continues, and its connection serves a later request.
+func withLookupTimeout(ctx context.Context, timeout time.Duration, cancel context.CancelCauseFunc) context.Context {
+	var lookingUp, connected atomic.Bool // the connection of an earlier request may arrive during the lookup
+	timer := time.AfterFunc(timeout, func() {
+		if lookingUp.Load() && !connected.Load() {
+			cancel(&net.OpError{Op: "dial", Net: "tcp", Err: errSlowLookup})
+		}
+	})
+	context.AfterFunc(ctx, func() { timer.Stop() })
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(httptrace.DNSStartInfo) { lookingUp.Store(true) },
+		DNSDone:  func(httptrace.DNSDoneInfo) { lookingUp.Store(false) },
+		GotConn:  func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
 }
 
 // shake performs the TLS handshake with the host of address. It closes c on failure.

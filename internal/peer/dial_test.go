@@ -1,12 +1,16 @@
 package peer
 
 import (
+	"context"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
@@ -47,4 +51,25 @@ func TestLocalAddr_IsTheNearEndOfAllConnections(t *testing.T) {
 	mu.Lock()
 	defer mu.Unlock()
 	require.Equal(t, want, seen)
+}
+
+func TestWithLookupTimeout_EndsOnlyTheWaitForDNS(t *testing.T) {
+	for name, c := range map[string]struct {
+		then func(*httptrace.ClientTrace)
+		want error
+	}{
+		"a lookup that hangs":   {func(*httptrace.ClientTrace) {}, errSlowLookup},
+		"a slow handshake":      {func(on *httptrace.ClientTrace) { on.DNSDone(httptrace.DNSDoneInfo{}) }, nil},
+		"an earlier connection": {func(on *httptrace.ClientTrace) { on.GotConn(httptrace.GotConnInfo{}) }, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			defer cancel(nil)
+			on := httptrace.ContextClientTrace(withLookupTimeout(ctx, time.Second, cancel))
+			on.DNSStart(httptrace.DNSStartInfo{})
+			c.then(on)
+			time.Sleep(time.Minute)
+			require.ErrorIs(t, context.Cause(ctx), c.want, name)
+		})
+	}
 }

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -24,7 +25,11 @@ func (l *link) routineRead(k kind) {
 	pace := l.paces[k]
 	for l.ctx.Err() == nil {
 		url := l.urls.get()
-		body, err := l.dial(url, k)
+		ctx, cancel := context.WithCancelCause(l.ctx)
+		if len(l.urls.all()) > 1 { // another URL may work at once
+			ctx = withLookupTimeout(ctx, l.t.cfg.DialTimeout, cancel)
+		}
+		body, err := l.dial(ctx, url, k)
 		if err == nil {
 			l.urls.reached(url)
 			began := time.Now()
@@ -35,6 +40,7 @@ func (l *link) routineRead(k kind) {
 		} else {
 			l.urls.failed(url)
 		}
+		cancel(nil)
 		if l.ctx.Err() != nil {
 			return
 		}
@@ -52,8 +58,8 @@ func (l *link) routineRead(k kind) {
 }
 
 // dial asks the member for a stream.
-func (l *link) dial(url string, k kind) (io.ReadCloser, error) {
-	req, err := http.NewRequestWithContext(l.ctx, http.MethodGet, strings.TrimSuffix(url, "/")+streamPaths[k]+"/"+formatID(l.t.cfg.ID), nil)
+func (l *link) dial(ctx context.Context, url string, k kind) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+streamPaths[k]+"/"+formatID(l.t.cfg.ID), nil)
 	if err != nil {
 		return nil, err
 	}

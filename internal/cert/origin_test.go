@@ -1,0 +1,40 @@
+package cert
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAnyMatches_TakesTheTimeOfOneLookup(t *testing.T) {
+	errDNS := errors.New("server misbehaving")
+	lookup := func(ctx context.Context, name string) (bool, error) {
+		if name == "hangs" {
+			<-ctx.Done()
+			return false, ctx.Err()
+		}
+		time.Sleep(time.Second)
+		return name == "right", map[string]error{"fails": errDNS}[name]
+	}
+	for _, c := range []struct {
+		names []string
+		found bool
+		err   error
+	}{
+		{[]string{"hangs", "fails", "other", "right"}, true, nil},
+		{[]string{"other", "fails"}, false, errDNS},
+		{[]string{"other", "another"}, false, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			found, err := anyMatches(t.Context(), c.names, lookup)
+			require.Equal(t, c.found, found)
+			require.ErrorIs(t, err, c.err)
+			require.Equal(t, time.Second, time.Since(began))
+		})
+	}
+}
