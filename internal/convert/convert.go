@@ -10,6 +10,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -444,7 +445,10 @@ func (c *conversion) switchOver() error {
 	if err != nil {
 		return errors.Join(err, c.FS.RemoveAll(c.path(makingDir)))
 	}
-	if err := c.rename(c.path(memberDir), aside); err != nil {
+	if err := c.rename(c.path(memberDir), aside); errors.Is(err, syscall.EXDEV) || errors.Is(err, iofs.ErrPermission) {
+		// The lower layer of an overlay allows no rename of a directory. SMB allows none while the database is locked.
+		return fmt.Errorf("the old data cannot be moved aside, and is unchanged: copy %s to a local file system, and convert the copy: %w", c.Path, err)
+	} else if err != nil {
 		return err
 	}
 	c.Logger.Info("the old data was moved; it can be deleted", zap.String("path", aside))

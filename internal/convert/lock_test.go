@@ -118,3 +118,18 @@ func TestToUpstream_HoldsTheLockThroughTheSwitch(t *testing.T) {
 	})
 	require.NoError(t, ToUpstream(o, "3.7.0"))
 }
+
+// The lower layer of an overlay gives this error.
+func TestFromUpstream_AdvisesIfTheOldDataCannotBeMoved(t *testing.T) {
+	fs := left(t, "killed")
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpRename && path == "data/upstream-member" {
+			return syscall.EXDEV
+		}
+		return nil
+	})
+	require.ErrorContains(t, convert(fs), "convert the copy")
+	fs.Inject(nil)
+	require.NoError(t, convert(fs))
+	require.EqualValues(t, 24, open(t, fs).View().Keys.Revision)
+}

@@ -1,10 +1,13 @@
 package datadir
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -38,6 +41,16 @@ func (p privateFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, op
 	return private(p.FS.OpenReadWrite(name, category, opts...))
 }
 
+// Link implements vfs.FS. A file system without hard links returns EPERM, but the engine copies a file only after other
+// errors than those of permissions.
+func (p privateFS) Link(from, to string) error {
+	err := p.FS.Link(from, to)
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w: %s", errors.ErrUnsupported, err.Error())
+	}
+	return err
+}
+
 // Lock implements vfs.FS. The operating system lets a process lock the same file twice. The engine's file system
 // refuses that, but only if the names are equal. So Lock converts name to an absolute path, and resolves the
 // symbolic links in its directory.
@@ -58,10 +71,22 @@ func (p privateFS) Lock(name string) (io.Closer, error) {
 // private restricts the mode of a file that was opened for writing. File systems without modes
 // refuse that; then only the mode of the directory protects the file.
 func private(f vfs.File, err error) (vfs.File, error) {
-	if err == nil {
-		_ = chmod(f, privateFile)
+	if err != nil {
+		return nil, err
 	}
-	return f, err
+	_ = chmod(f, privateFile)
+	return writtenFile{f}, nil
+}
+
+// writtenFile is a file that was opened for writing.
+type writtenFile struct{ vfs.File }
+
+// SyncTo implements vfs.File. The call only starts writeback, so it may fail if a seccomp profile denies it.
+func (f writtenFile) SyncTo(length int64) (fullSync bool, err error) {
+	if fullSync, err = f.File.SyncTo(length); errors.Is(err, syscall.EPERM) {
+		return false, nil
+	}
+	return fullSync, err
 }
 
 // restrict adds a warning if other users have access to a directory. If own is set, it first tries to restrict the

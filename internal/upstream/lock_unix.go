@@ -13,12 +13,24 @@ import (
 // Lock locks the database of a member of upstream's etcd. It fails while that member runs, because
 // the member holds the same lock.
 func Lock(path string) (io.Closer, error) {
-	f, err := os.Open(path)
+	lock, err := lockAs(path, os.O_RDONLY)
+	if errors.Is(err, syscall.EBADF) { // NFS locks only files that are open for writing
+		return lockAs(path, os.O_RDWR)
+	}
+	return lock, err
+}
+
+// lockAs opens a file with flag, and locks it.
+func lockAs(path string, flag int) (io.Closer, error) {
+	f, err := os.OpenFile(path, flag, 0)
 	if err != nil {
 		return nil, err
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
+	case errors.Is(err, syscall.EWOULDBLOCK), errors.Is(err, syscall.EACCES):
 		return nil, errors.Join(fmt.Errorf("%s is in use by another process: is upstream's etcd still running? %w", path, err), f.Close())
+	case err != nil:
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), f.Close())
 	}
 	return lockedFile{f}, nil
 }
