@@ -447,7 +447,7 @@ func (c *conversion) switchOver() error {
 	}
 	if err := c.rename(c.path(memberDir), aside); errors.Is(err, syscall.EXDEV) || errors.Is(err, iofs.ErrPermission) {
 		// The lower layer of an overlay allows no rename of a directory. SMB allows none while the database is locked.
-		return fmt.Errorf("the old data cannot be moved aside, and is unchanged: copy %s to a local file system, and convert the copy: %w", c.Path, err)
+		return fmt.Errorf("the old data cannot be moved aside, and is unchanged: check the permissions of %s, or copy it to a local file system and convert the copy: %w", c.Path, err)
 	} else if err != nil {
 		return err
 	}

@@ -61,6 +61,11 @@ func (c *Copy) make(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if d.options.Room != nil && d.directory.lacksHardLinks() { // the copy then takes as much space as the store
+		if err := d.options.Room(int64(from.KnownBytes())); err != nil {
+			return fmt.Errorf("datadir: the file system has no hard links: %w", err)
+		}
+	}
 	if err := from.Checkpoint(c.dir); err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ type Options struct {
 	// which Close waits for.
 	Background func(func())
 	// Room, if set, returns an error if the disk has no room for that many more bytes. It is called
-	// for snapshots that are converted from or to another format.
+	// for snapshots that are converted from or to another format, and for copies without hard links.
 	Room func(bytes int64) error
 	// RoomToReceive, if set, is like Room. Receive calls it with the size of the store that will replace the one in force.
 	RoomToReceive func(bytes int64) error

@@ -104,6 +104,17 @@ func (d *directory) unlock() error {
 	return d.unlockData()
 }
 
+// lacksHardLinks reports whether the file system refuses a hard link. A simulated disk is not asked.
+func (d *directory) lacksHardLinks() bool {
+	if vfs.Root(d.fs) != vfs.Default {
+		return false
+	}
+	probe := d.file(currentFile + ".link")
+	err := d.fs.Link(d.file(currentFile), probe)
+	_ = d.fs.Remove(probe) // a link that stays does no harm
+	return errors.Is(err, errors.ErrUnsupported)
+}
+
 // file is the path of a file that belongs to the member's data.
 func (d *directory) file(name string) string { return d.fs.PathJoin(d.home, name) }
 

@@ -16,6 +16,8 @@ type restricted struct {
 	syncTo error
 }
 
+func (r restricted) Unwrap() vfs.FS { return r.FS }
+
 func (r restricted) Link(from, to string) error {
 	return &os.LinkError{Op: "link", Old: from, New: to, Err: syscall.EPERM}
 }
@@ -32,14 +34,27 @@ type restrictedFile struct {
 
 func (f restrictedFile) SyncTo(int64) (bool, error) { return false, f.syncTo }
 
-func TestStore_IsCopiedWithoutHardLinks(t *testing.T) {
-	o := onDisk("data")
-	o.FS = restricted{FS: vfs.NewMem()}
-	d, err := Open(o)
-	require.NoError(t, err)
-	setApplied(t, d, 1, 1)
-	require.NoError(t, d.Store().Checkpoint("data/member/copy-1"))
-	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+func TestCopy_WithoutHardLinksNeedsRoom(t *testing.T) {
+	for _, c := range []struct {
+		disk       vfs.FS
+		room, want error
+	}{
+		{vfs.Default, syscall.ENOSPC, nil},
+		{restricted{FS: vfs.Default}, nil, nil},
+		{restricted{FS: vfs.Default}, syscall.ENOSPC, syscall.ENOSPC},
+	} {
+		o := onDisk(t.TempDir())
+		o.FS, o.Room = c.disk, func(int64) error { return c.room }
+		d, err := Open(o)
+		require.NoError(t, err)
+		setApplied(t, d, 1, 1)
+		copied, err := d.Copy(t.Context())
+		require.ErrorIs(t, err, c.want)
+		if err == nil {
+			require.NoError(t, copied.Close())
+		}
+		require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+	}
 }
 
 // An error of the disk must not get lost: a later sync may not report it again.

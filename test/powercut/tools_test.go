@@ -38,7 +38,7 @@ func TestRestore_IsCompleteOrRefused(t *testing.T) {
 		for round := range s.rounds {
 			name := fmt.Sprint(round)
 			succeeded := s.cutPowerDuring(s.command("etcdutl", restore(name)...), took)
-			if !succeeded && !s.has(name+"/member/restoring") && !s.has(name+"/member/current") {
+			if !succeeded && !s.has(name+"/member/restoring") && !s.has(name+"/member/store-1") {
 				continue // the cut came before the restore had written anything
 			}
 			m := s.member(name)
