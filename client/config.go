@@ -30,7 +30,7 @@ type Config struct {
 	AutoSyncInterval time.Duration
 
 	// DialTimeout bounds one attempt to connect, the login of New, and Reach. The default is 20 s. Without DialOptions,
-	// an attempt has this time for the connection, and again for the member's first byte. The latter grows after each timeout.
+	// an attempt has this time for the connection, and again for the member's first byte. The latter grows after timeouts, up to fourfold.
 	// The DNS lookup may take 30 s.
 	// Without a login New does not wait for a connection.
 	DialTimeout time.Duration

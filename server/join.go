@@ -32,7 +32,12 @@ func (m *Member) join(ctx context.Context, named []member.Member, self member.Me
 	var lists []said
 	var why []error
 	var listed listedID
-	err := m.askOthers(ctx, named, self, joinTimeout, func(client *peer.Client, s said) (patience time.Duration, err error) {
+	client, err := m.bootstrapClient(0)
+	if err != nil {
+		return datadir.Beginning{}, err
+	}
+	defer client.Close()
+	err = askOthers(ctx, client, named, self, func(s said) (patience time.Duration, err error) {
 		own, err := urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs)
 		if own >= 0 && len(s.members[own].ClientURLs) > 0 && removedSince(ctx, client, &s, s.members[own].ID) {
 			own, err = urls.Find(ctx, peerURLsOf(s.members), self.PeerURLs)
@@ -108,55 +113,6 @@ func (l *listedID) note(url string, id uint64) error {
 	return nil
 }
 
-// newTimeout bounds the wait for other members to report that this member has started before. Requests to
-// closed ports, unknown names and members without data fail early, without this delay.
-const newTimeout = 10 * time.Second
-
-// checkNew asks the other members of a new cluster whether this one has started before. If it has,
-// it has lost its data and its votes, and must not vote again. A member that does not answer is
-// assumed not to have seen this one start. If no member of this cluster with data has answered and an error may be temporary,
-// checkNew asks again. It waits longer for DNS, because the member's streams do so, too, and it could then vote.
-func (m *Member) checkNew(ctx context.Context, members []member.Member, self member.Member) error {
-	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, peer.LookupTimeout+newTimeout)
-	defer cancel()
-	var ids []uint64
-	for _, one := range members {
-		ids = append(ids, one.ID)
-	}
-	cluster := member.ClusterID(ids)
-	for {
-		var answered, silentDNS bool
-		var temporary error
-		err := m.askOthers(ctx, members, self, newTimeout, func(_ *peer.Client, s said) (patience time.Duration, err error) {
-			if answered = answered || s.cluster == cluster && len(s.members) > 0; answered {
-				patience = max(newTimeout-time.Since(began), time.Second)
-			}
-			if isTemporary(s.err) {
-				lookup, ok := errors.AsType[*net.DNSError](s.err)
-				temporary, silentDNS = s.err, silentDNS || ok && lookup.Timeout()
-			}
-			return patience, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
-		})
-		if err != nil || answered || temporary == nil {
-			return err
-		}
-		if time.Since(began) >= newTimeout && !silentDNS || !pause(ctx) {
-			m.logger.Warn("cannot check whether this member has already been bootstrapped: no member with data has answered", zap.Error(temporary))
-			return nil
-		}
-	}
-}
-
-// isTemporary reports whether err is a timeout, or a failure of a DNS server.
-func isTemporary(err error) bool {
-	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
-		return lookup.Temporary()
-	}
-	network, ok := errors.AsType[net.Error](err)
-	return ok && network.Timeout() || errors.Is(err, context.DeadlineExceeded)
-}
-
 // said is the member list of another member, or the error of the request.
 type said struct {
 	url     string
@@ -165,16 +121,19 @@ type said struct {
 	err     error
 }
 
-// askOthers asks all other members for the member list, concurrently, and passes each answer to hear. It stops
-// when all have answered or hear fails. The first non-zero patience that hear returns is a timeout for the
-// remaining answers. answerTimeout limits each request, without its lookup.
-func (m *Member) askOthers(ctx context.Context, members []member.Member, self member.Member, answerTimeout time.Duration, hear func(*peer.Client, said) (patience time.Duration, err error)) error {
+// bootstrapClient returns a client for the other members, for a member without data. The caller closes it.
+func (m *Member) bootstrapClient(lookupWait time.Duration) (*peer.Client, error) {
 	secure, err := m.config.peerClientTLS(m.logger.Named("peer-tls"))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	client := peer.NewClient(peer.ClientConfig{TLS: secure, DialTimeout: m.config.peerDialTimeout(), AnswerTimeout: answerTimeout, LocalAddr: m.config.dialFrom()})
-	defer client.Close()
+	return peer.NewClient(peer.ClientConfig{TLS: secure, DialTimeout: m.config.peerDialTimeout(), LookupWait: lookupWait, LocalAddr: m.config.dialFrom()}), nil
+}
+
+// askOthers asks all other members for the member list, concurrently, and passes each answer to hear. It stops
+// when all have answered or hear fails. The first non-zero patience that hear returns is a timeout for the
+// remaining answers.
+func askOthers(ctx context.Context, client *peer.Client, members []member.Member, self member.Member, hear func(said) (patience time.Duration, err error)) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -193,7 +152,7 @@ func (m *Member) askOthers(ctx context.Context, members []member.Member, self me
 			answers <- s
 		})
 	}
-	return hearAll(answers, len(urls), func(s said) (time.Duration, error) { return hear(client, s) })
+	return hearAll(answers, len(urls), hear)
 }
 
 // hearAll passes up to n answers to hear, as askOthers describes. Answers that have arrived are passed after the timeout, too.

@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -8,9 +9,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync/atomic"
-
-	"golang.org/x/sync/errgroup"
 )
 
 // checkOrigin returns an error if a certificate has host names or addresses and remote matches none of them.
@@ -39,30 +37,30 @@ func checkOrigin(ctx context.Context, c *x509.Certificate, remote net.Addr) erro
 const mostLookups = 8
 
 // anyMatches reports whether matches is true for one of the names. The calls are concurrent, because all must fit into the
-// timeout of a handshake. Without a match, anyMatches also returns the first error.
-func anyMatches(ctx context.Context, names []string, matches func(context.Context, string) (bool, error)) (bool, error) {
+// timeout of a handshake. Without a match, anyMatches also returns the first error. After a match it cancels the other
+// calls, but does not wait for them: a reverse lookup ends only with its timeout.
+func anyMatches(ctx context.Context, names []string, matches func(context.Context, string) (bool, error)) (found bool, failure error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var found atomic.Bool
-	var lookups errgroup.Group
-	lookups.SetLimit(mostLookups)
-	for _, name := range names {
-		lookups.Go(func() error {
-			if found.Load() {
-				return nil
-			}
-			ok, err := matches(ctx, name)
-			if ok {
-				found.Store(true)
-				cancel()
-			}
-			return err
-		})
+	type result struct {
+		ok  bool
+		err error
 	}
-	if err := lookups.Wait(); !found.Load() {
-		return false, err
+	results := make(chan result, mostLookups)
+	for running := 0; running > 0 || len(names) > 0; running-- {
+		for ; running < mostLookups && len(names) > 0; running, names = running+1, names[1:] {
+			go func(name string) {
+				ok, err := matches(ctx, name)
+				results <- result{ok, err}
+			}(names[0])
+		}
+		r := <-results
+		if r.ok {
+			return true, nil
+		}
+		failure = cmp.Or(failure, r.err)
 	}
-	return true, nil
+	return false, failure
 }
 
 // comesFrom reports whether an address belongs to a host name. A name that does not exist is no error.

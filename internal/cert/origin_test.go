@@ -12,10 +12,9 @@ import (
 
 func TestAnyMatches_TakesTheTimeOfOneLookup(t *testing.T) {
 	errDNS := errors.New("server misbehaving")
-	lookup := func(ctx context.Context, name string) (bool, error) {
+	lookup := func(_ context.Context, name string) (bool, error) {
 		if name == "hangs" {
-			<-ctx.Done()
-			return false, ctx.Err()
+			time.Sleep(time.Minute) // as a reverse lookup, it ignores the end of the context
 		}
 		time.Sleep(time.Second)
 		return name == "right", map[string]error{"fails": errDNS}[name]
@@ -26,6 +25,7 @@ func TestAnyMatches_TakesTheTimeOfOneLookup(t *testing.T) {
 		err   error
 	}{
 		{[]string{"hangs", "fails", "other", "right"}, true, nil},
+		{append(make([]string, mostLookups-1), "right", "hangs"), true, nil},
 		{[]string{"other", "fails"}, false, errDNS},
 		{[]string{"other", "another"}, false, nil},
 	} {
@@ -35,6 +35,7 @@ func TestAnyMatches_TakesTheTimeOfOneLookup(t *testing.T) {
 			require.Equal(t, c.found, found)
 			require.ErrorIs(t, err, c.err)
 			require.Equal(t, time.Second, time.Since(began))
+			time.Sleep(time.Hour) // all goroutines must end
 		})
 	}
 }

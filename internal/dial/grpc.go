@@ -15,20 +15,27 @@ import (
 // gRPC has one limit for the lookup and the handshakes. That limit must be long for slow DNS, and then a member that hangs
 // behind a load balancer would hold the client as long.
 //
-// The load balancer may also be slow itself. So each such failure adds timeout to the limit, until a connection succeeds.
+// The load balancer may also be slow itself. So each such failure adds timeout to the limit, up to mostAdded times,
+// until a connection succeeds.
 func FirstByteWithin(timeout time.Duration, c credentials.TransportCredentials) credentials.TransportCredentials {
 	return firstByte{c, timeout, new(atomic.Int64)}
 }
 
+const mostAdded = 3
+
 type firstByte struct {
 	credentials.TransportCredentials
 	timeout time.Duration
-	added   *atomic.Int64 // nanoseconds
+	added   *atomic.Int64 // timeouts since the last success
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (f firstByte) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if err := conn.SetReadDeadline(time.Now().Add(f.timeout).Add(time.Duration(f.added.Load()))); err != nil {
+	deadline := time.Now().Add(f.timeout)
+	for range min(f.added.Load(), mostAdded) {
+		deadline = deadline.Add(f.timeout)
+	}
+	if err := conn.SetReadDeadline(deadline); err != nil {
 		return nil, nil, err
 	}
 	conn, info, err := f.TransportCredentials.ClientHandshake(ctx, authority, conn)
@@ -47,7 +54,7 @@ func (f firstByte) Clone() credentials.TransportCredentials {
 // note lengthens the limit if it has caused err.
 func (f firstByte) note(err error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		f.added.Add(int64(f.timeout))
+		f.added.Add(1)
 	}
 }
 

@@ -36,3 +36,18 @@ func TestFirstByteWithin_GrowsUntilAConnectionSucceeds(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstByteWithin_StopsGrowing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		creds := FirstByteWithin(time.Second, insecure.NewCredentials())
+		for _, seconds := range []time.Duration{1, 2, 3, 4, 4} {
+			near, _ := net.Pipe()
+			c, _, err := creds.ClientHandshake(t.Context(), "member", near)
+			require.NoError(t, err)
+			began := time.Now()
+			_, err = c.Read(make([]byte, 1))
+			require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+			require.Equal(t, seconds*time.Second, time.Since(began))
+		}
+	})
+}

@@ -151,8 +151,9 @@ func (s *settings) verify(ctx context.Context, client *cert.Client, u url.URL) (
 	for _, name := range []string{u.Hostname(), s.discoverySRV} {
 		config := client.Config()
 		config.ServerName = name
-		if err = handshake(ctx, u.Host, config); err == nil {
-			return nil
+		err = handshake(ctx, u.Host, config)
+		if failed, ok := errors.AsType[*net.OpError](err); err == nil || ok && failed.Op == "dial" {
+			return err
 		}
 	}
 	return err

@@ -27,7 +27,7 @@ type Options struct {
 	// Endpoints are the addresses of the members as host:port. There must be at least one.
 	Endpoints []string
 	// Unverified has further endpoints. Each gets clients only after its function has returned nil. Until then, the
-	// function is called every RetryDelay, and for each client that reaches no other endpoint. The calls may be concurrent.
+	// function is called every RetryDelay, and for each client that reaches no other endpoint in time. The calls may be concurrent.
 	Unverified map[string]func(context.Context) error
 	// RetryDelay is the time between two attempts to reach an endpoint that is down.
 	RetryDelay time.Duration
@@ -210,7 +210,7 @@ func pass(to, from net.Conn) {
 	}
 }
 
-// connect returns a connection to the next endpoint that is up. If none can be reached, it tries the endpoints that
+// connect returns a connection to the next endpoint that is up. If none is reached in time, it tries the endpoints that
 // were down before, and then the unverified ones. It dials no endpoint twice, and returns nil if all fail.
 func (g *Gateway) connect() net.Conn {
 	first := int(g.turn.Add(1) - 1)

@@ -23,8 +23,9 @@ type ClientConfig struct {
 	// system's certificate authorities. If the settings have a ServerName, it is used for all members.
 	TLS         func() *tls.Config
 	DialTimeout time.Duration // timeout for connecting to one address; 2 s when 0
-	// AnswerTimeout, unless 0, limits the time from a request to the headers of its answer.
-	AnswerTimeout time.Duration
+	// LookupWait, unless 0, ends a call that still waits for DNS after this time, with a *net.DNSError. The lookup
+	// continues, and its connection serves a later call.
+	LookupWait time.Duration
 	// LocalAddr is the address from which members are dialed. The zero value leaves the
 	// choice to the system.
 	LocalAddr netip.Addr
@@ -40,6 +41,8 @@ type Client struct {
 	leases  atomic.Pointer[leasePools]
 	cluster uint64
 	bulk    time.Duration // bounds each read of a state
+
+	lookupWait time.Duration
 }
 
 // NewClient returns a Client. It does not connect until the first call.
@@ -48,7 +51,7 @@ func NewClient(cfg ClientConfig) *Client {
 		cfg.DialTimeout = 2 * time.Second
 	}
 	c := &Client{http: dialer{tls: cfg.TLS, timeout: cfg.DialTimeout, local: cfg.LocalAddr}.client(0, usual.post), cluster: cfg.ClusterID, bulk: usual.bulk}
-	c.http.Transport.(*http.Transport).ResponseHeaderTimeout = cfg.AnswerTimeout
+	c.lookupWait = cfg.LookupWait
 	c.leases.Store(&leasePools{})
 	return c
 }
@@ -177,6 +180,11 @@ func (c *Client) ask(ctx context.Context, method, url, path string, h http.Heade
 
 // askBounded is like ask, but limits the answer to the number of bytes given by most.
 func (c *Client) askBounded(ctx context.Context, method, url, path string, h http.Header, body []byte, most int64) (*answer, error) {
+	if c.lookupWait > 0 {
+		limited, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		ctx = withLookupTimeout(limited, c.lookupWait, cancel)
+	}
 	var content io.Reader
 	if body != nil {
 		content = bytes.NewReader(body)

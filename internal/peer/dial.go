@@ -59,21 +59,20 @@ func (d dialer) client(read, write time.Duration) *http.Client {
 	return &http.Client{Transport: tr, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-var errSlowLookup = errors.New("the DNS lookup takes too long")
-
 // withLookupTimeout returns a context for one request. It calls cancel if the request still waits for DNS after timeout.
 // The lookup continues, and its connection serves a later request.
 func withLookupTimeout(ctx context.Context, timeout time.Duration, cancel context.CancelCauseFunc) context.Context {
-	var lookingUp, connected atomic.Bool // the connection of an earlier request may arrive during the lookup
+	var host atomic.Pointer[string] // set during the lookup
+	var connected atomic.Bool       // the connection of an earlier request may arrive during the lookup
 	timer := time.AfterFunc(timeout, func() {
-		if lookingUp.Load() && !connected.Load() {
-			cancel(&net.OpError{Op: "dial", Net: "tcp", Err: errSlowLookup})
+		if name := host.Load(); name != nil && !connected.Load() {
+			cancel(&net.OpError{Op: "dial", Net: "tcp", Err: &net.DNSError{Name: *name, Err: "i/o timeout", IsTimeout: true}})
 		}
 	})
 	context.AfterFunc(ctx, func() { timer.Stop() })
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		DNSStart: func(httptrace.DNSStartInfo) { lookingUp.Store(true) },
-		DNSDone:  func(httptrace.DNSDoneInfo) { lookingUp.Store(false) },
+		DNSStart: func(lookup httptrace.DNSStartInfo) { host.Store(&lookup.Host) },
+		DNSDone:  func(httptrace.DNSDoneInfo) { host.Store(nil) },
 		GotConn:  func(httptrace.GotConnInfo) { connected.Store(true) },
 	})
 }

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -56,11 +57,11 @@ func TestLocalAddr_IsTheNearEndOfAllConnections(t *testing.T) {
 func TestWithLookupTimeout_EndsOnlyTheWaitForDNS(t *testing.T) {
 	for name, c := range map[string]struct {
 		then func(*httptrace.ClientTrace)
-		want error
+		ends bool
 	}{
-		"a lookup that hangs":   {func(*httptrace.ClientTrace) {}, errSlowLookup},
-		"a slow handshake":      {func(on *httptrace.ClientTrace) { on.DNSDone(httptrace.DNSDoneInfo{}) }, nil},
-		"an earlier connection": {func(on *httptrace.ClientTrace) { on.GotConn(httptrace.GotConnInfo{}) }, nil},
+		"a lookup that hangs":   {func(*httptrace.ClientTrace) {}, true},
+		"a slow handshake":      {func(on *httptrace.ClientTrace) { on.DNSDone(httptrace.DNSDoneInfo{}) }, false},
+		"an earlier connection": {func(on *httptrace.ClientTrace) { on.GotConn(httptrace.GotConnInfo{}) }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
@@ -69,7 +70,9 @@ func TestWithLookupTimeout_EndsOnlyTheWaitForDNS(t *testing.T) {
 			on.DNSStart(httptrace.DNSStartInfo{})
 			c.then(on)
 			time.Sleep(time.Minute)
-			require.ErrorIs(t, context.Cause(ctx), c.want, name)
+			lookup, ok := errors.AsType[*net.DNSError](context.Cause(ctx))
+			require.Equal(t, c.ends, ok && lookup.Timeout(), name)
+			require.Equal(t, c.ends, ctx.Err() != nil, name)
 		})
 	}
 }

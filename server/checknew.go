@@ -1,0 +1,86 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"go.uber.org/zap"
+
+	"etcd.alt/internal/member"
+	"etcd.alt/internal/peer"
+)
+
+// newTimeout is how long a member waits for others to report that it has started before, unless DNS is slow. Requests to
+// closed ports, unknown names and members without data fail early, without this delay.
+const newTimeout = 10 * time.Second
+
+// checkNew asks the other members of a new cluster whether this one has started before. If it has,
+// it has lost its data and its votes, and must not vote again. A member that does not answer is
+// assumed not to have seen this one start.
+func (m *Member) checkNew(ctx context.Context, members []member.Member, self member.Member) error {
+	// One slow lookup must not delay the next requests to the other members.
+	client, err := m.bootstrapClient(m.config.peerDialTimeout())
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	var ids []uint64
+	for _, one := range members {
+		ids = append(ids, one.ID)
+	}
+	cluster := member.ClusterID(ids)
+	return m.askUntilAnswered(ctx, func(ctx context.Context) (r round, err error) {
+		err = askOthers(ctx, client, members, self, func(s said) (time.Duration, error) {
+			r.answered = r.answered || s.cluster == cluster && len(s.members) > 0
+			r.note(s.err)
+			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
+		})
+		return r, err
+	})
+}
+
+// round is the result of one request to each other member.
+type round struct {
+	answered  bool  // a member of this cluster with data has answered
+	temporary error // an error that may be temporary
+	slowDNS   bool  // a lookup has timed out
+}
+
+// note records the error of a request if it is a timeout, or a failure of a DNS server.
+func (r *round) note(err error) {
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		if lookup.Temporary() {
+			r.temporary, r.slowDNS = err, r.slowDNS || lookup.Timeout()
+		}
+	} else if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() || errors.Is(err, context.DeadlineExceeded) {
+		r.temporary = err
+	}
+}
+
+// askUntilAnswered repeats ask for newTimeout while its rounds have no answer and a temporary error. It waits longer for
+// DNS, because the member's streams do so, too, and the member could then vote.
+func (m *Member) askUntilAnswered(ctx context.Context, ask func(context.Context) (round, error)) error {
+	for began, logged := time.Now(), false; ; {
+		limited, cancel := context.WithTimeout(ctx, newTimeout)
+		r, err := ask(limited)
+		cancel()
+		if err != nil || r.answered || r.temporary == nil {
+			return err
+		}
+		limit := newTimeout
+		if r.slowDNS {
+			limit += peer.LookupTimeout
+		}
+		waited := time.Since(began)
+		if waited >= limit || !pause(ctx) {
+			m.logger.Warn("cannot check whether this member has already been bootstrapped: no member with data has answered", zap.Error(r.temporary))
+			return nil
+		}
+		if waited >= newTimeout && !logged {
+			logged = true
+			m.logger.Warn("waiting for DNS, to check whether this member has already been bootstrapped", zap.Error(r.temporary))
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package server
+
+import (
+	"context"
+	"net"
+	"os"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+
+	"etcd.alt/internal/peer"
+)
+
+func TestAskUntilAnswered_WaitsLongerForDNS(t *testing.T) {
+	const step = time.Second
+	for name, c := range map[string]struct {
+		err      error
+		answerAt time.Duration
+		takes    time.Duration
+	}{
+		"a closed port":    {syscall.ECONNREFUSED, time.Hour, step},
+		"an unknown name":  {&net.DNSError{IsNotFound: true}, time.Hour, step},
+		"a silent host":    {os.ErrDeadlineExceeded, time.Hour, newTimeout},
+		"a failing server": {&net.DNSError{IsTemporary: true}, time.Hour, newTimeout},
+		"slow DNS":         {&net.DNSError{IsTimeout: true}, 15 * time.Second, 15 * time.Second},
+		"silent DNS":       {&net.DNSError{IsTimeout: true}, time.Hour, newTimeout + peer.LookupTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			require.NoError(t, (&Member{logger: zap.NewNop()}).askUntilAnswered(t.Context(), func(context.Context) (r round, _ error) {
+				time.Sleep(step)
+				r.note(c.err)
+				r.answered = time.Since(began) >= c.answerAt
+				return r, nil
+			}))
+			require.WithinRange(t, time.Now(), began.Add(c.takes), began.Add(c.takes+step+askPause), name)
+		})
+	}
+}
