@@ -78,7 +78,7 @@ func (m *Member) openState(ctx context.Context) error {
 				return begin, cmp.Or(err, ctx.Err())
 			},
 			Locked: func() {
-				m.space = space.New(space.Options{FS: m.fs, Data: c.directory(), Log: logPath, Logger: m.logger.Named("space"),
+				m.space = space.New(space.Options{FS: datadir.Private(m.fs), Data: c.directory(), Log: logPath, Logger: m.logger.Named("space"),
 					Reserve: datadir.ReservePath(m.fs, c.directory())})
 				m.space.Look(0)
 			},

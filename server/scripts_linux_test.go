@@ -17,8 +17,8 @@ func TestDataDirectory_IsAsScriptsExpect(t *testing.T) {
 	m, err := Start(t.Context(), c, zap.NewNop())
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
-		_, err := os.Stat(filepath.Join(c.DataDir, "member", "reserve"))
-		return err == nil
+		info, err := os.Stat(filepath.Join(c.DataDir, "member", "reserve"))
+		return err == nil && info.Mode() == 0o600
 	}, time.Minute, 10*time.Millisecond)
 	require.NoError(t, m.Close())
 
