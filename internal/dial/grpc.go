@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// FirstByteWithin returns credentials whose connections fail unless the server's first byte of HTTP/2 arrives within timeout.
+// FirstByteWithin wraps credentials. A connection then fails unless the server's first byte of HTTP/2 arrives within timeout.
 // gRPC has one limit for the lookup and the handshakes. That limit must be long for slow DNS, and then a member that hangs
 // behind a load balancer would hold the client as long.
 //

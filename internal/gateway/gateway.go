@@ -231,7 +231,7 @@ func (g *Gateway) connect() net.Conn {
 			order = append(order, list[(first+i)%len(list)])
 		}
 	}
-	// A lookup may take longer than dialTimeout. It continues beside the next endpoint, whose lookup may be as slow.
+	// A lookup may take longer than dialTimeout. It continues beside the next attempt, because that lookup may be as slow.
 	took := make([]time.Duration, len(order))
 	c, winner, err := dial.First(g.ctx, len(order), g.dialTimeout, func(ctx context.Context, i int) (net.Conn, error) {
 		defer func(began time.Time) { took[i] = time.Since(began) }(time.Now())
