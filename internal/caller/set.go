@@ -182,7 +182,7 @@ func (s *Set) dial(ctx context.Context, t Target) (net.Conn, error) {
 }
 
 // run uses a connection until it fails or the Set is closed. When ctx ends, the connection is drained.
-// When the connection begins to take calls, run calls onReady on its own goroutine.
+// When the connection begins to take calls, run calls onReady on the goroutine of its caller.
 func (s *Set) run(ctx context.Context, nc net.Conn, authority string, onReady func()) error {
 	c := newConn(nc, authority, func(c *conn, ready bool) {
 		if s.change(c, ready); ready {
