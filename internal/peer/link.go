@@ -145,7 +145,7 @@ func (l *link) send(m *raftpb.Message) bool {
 		if o == nil {
 			return l.pipeline.send(m)
 		}
-		if o.queue.push(m) {
+		if o.send(m) {
 			return true
 		}
 		if !o.queue.isClosed() {

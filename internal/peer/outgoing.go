@@ -7,8 +7,10 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
 	"etcd.alt/internal/socket"
@@ -33,6 +35,8 @@ type outgoing struct {
 	enc   encoder
 	queue *queue
 	buf   []byte // room for the head of a chunk, then its content
+
+	unwritten atomic.Pointer[raftpb.Message] // the newest append with entries, until it is written
 }
 
 func newOutgoing(l *link, k kind, conn net.Conn) *outgoing {
@@ -47,6 +51,25 @@ func newOutgoing(l *link, k kind, conn net.Conn) *outgoing {
 	}
 	o.reset()
 	return o
+}
+
+// send queues m, and returns false if the queue is full or closed.
+//
+// Raft repeats an append until the follower answers it. On a slow link, many copies would wait behind the first one.
+// So a copy is dropped while the stream has not written the original.
+func (o *outgoing) send(m *raftpb.Message) bool {
+	if m.GetType() != raftpb.MsgApp || len(m.Entries) == 0 {
+		return o.queue.push(m)
+	}
+	if last := o.unwritten.Load(); last != nil && last.GetTerm() == m.GetTerm() && last.GetIndex() == m.GetIndex() && len(last.Entries) >= len(m.Entries) {
+		return !o.queue.isClosed()
+	}
+	o.unwritten.Store(m)
+	if !o.queue.push(m) {
+		o.unwritten.Store(nil)
+		return false
+	}
+	return true
 }
 
 // close ends the stream from any goroutine: routineWrite returns.
@@ -110,6 +133,7 @@ func (o *outgoing) write(items []item) (left int, err error) {
 			o.queue.done(items[written : i+1])
 			written = i + 1
 		}
+		o.unwritten.CompareAndSwap(it.m, nil)
 	}
 	return 1, o.flush()
 }
