@@ -22,7 +22,7 @@ const (
 func (w *Writer) append(records []record) error {
 	for len(records) > 0 {
 		n := 1
-		for n < len(records) && records[n].entry.GetIndex() == records[n-1].entry.GetIndex()+1 {
+		for n < len(records) && records[n].entry.GetIndex() == records[n-1].entry.GetIndex()+1 && !steppedBack(records[n-1].at, records[n].at) {
 			n++
 		}
 		if err := w.appendRun(records[:n]); err != nil {
@@ -34,7 +34,7 @@ func (w *Writer) append(records []record) error {
 	return nil
 }
 
-// appendRun appends records between which no entry is missing.
+// appendRun appends records between which no entry is missing, and the clock was not set back.
 func (w *Writer) appendRun(records []record) error {
 	first := oldest(records)
 	if last := first + uint64(len(records)); last <= w.next {
@@ -49,14 +49,19 @@ func (w *Writer) appendRun(records []record) error {
 		w.cover(first - 1)
 		w.endSegment()
 	}
-	for records = records[w.next-first:]; len(records) > 0; {
+	if records = records[w.next-first:]; steppedBack(w.newestAt, records[0].at) {
+		w.o.Logger.Warn("the clock was set back; a restore from the archive by time may be ambiguous", zap.Time("from-time", w.newestAt), zap.Time("to-time", records[0].at))
+		w.newestAt = records[0].at
+		w.endSegment() // see nextInTime
+	}
+	for len(records) > 0 {
 		n, err := w.write(records)
 		if err != nil {
 			w.endSegment() // the segment may be torn; the next one begins with these entries
 			w.retrying = true
 			return err
 		}
-		w.newest = records[n-1].entry
+		w.newest, w.newestAt = records[n-1].entry, records[n-1].at
 		w.next += uint64(n)
 		w.last.Store(w.next - 1)
 		if records = records[n:]; w.written > w.o.SegmentBytes {

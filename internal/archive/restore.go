@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -23,6 +22,8 @@ import (
 type Moment struct {
 	Revision int64
 	Time     time.Time
+	// Now is the present time, or zero if it is unknown. An entry with a later time was applied while the member's clock was ahead.
+	Now time.Time
 }
 
 func (m Moment) String() string {
@@ -63,6 +64,9 @@ type Restored struct {
 	Unread string
 	// SetBack is true if the member's clock was set back, so that later states also match the requested time.
 	SetBack bool
+	// BeforeSetBack is the revision at which the member's clock was set back, if the state ends before the clock had caught up.
+	// The changes after that revision may be later than the requested time. Otherwise it is 0.
+	BeforeSetBack int64
 	// Unknown is set if the restored state may lack changes that were applied before the requested time.
 	Unknown *UnknownTimes
 }
@@ -150,16 +154,16 @@ func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.St
 	if err != nil {
 		return r, err
 	}
-	p := replay{fs: fs, dir: dir, scratch: scratch, to: to, store: s, base: bases[at], isFirst: at == 0, nextBase: math.MaxUint64, last: bases[at].made, known: bases[at].made}
-	if at+1 < len(bases) {
-		p.nextBase = bases[at+1].index
-	}
+	p := replay{fs: fs, dir: dir, scratch: scratch, to: to, store: s, base: bases[at], isFirst: at == 0, last: bases[at].made, times: newTimes(bases[at:], to.Now)}
 	if err = p.run(segments); err == nil {
 		err = use(s, p.machine.View())
 	}
 	if err == nil {
 		v := p.machine.View()
 		r = Restored{Revision: v.Keys.Revision, Index: v.Applied, Time: p.last, Unread: p.unread, SetBack: p.setBack}
+		if p.beforeSetBack < r.Revision {
+			r.BeforeSetBack = p.beforeSetBack
+		}
 		r.Unknown = p.unknownTimes()
 	}
 	if err = store.Join(err, s.Close()); err != nil {
@@ -175,8 +179,7 @@ type replay struct {
 	scratch  string // the directory of store
 	to       Moment
 	base     base
-	isFirst  bool   // base is the oldest one
-	nextBase uint64 // the entry index of the following base; MaxUint64 if there is none
+	isFirst  bool // base is the oldest one
 	store    *store.Store
 	machine  *machine.Machine
 	settings Settings        // of machine
@@ -184,23 +187,7 @@ type replay struct {
 	bytes    int             // of waiting
 	last     time.Time       // of the last entry
 	unread   string          // see Restored
-	setBack  bool
-	known    time.Time // of the last entry that is not late (see header.LateTo), or of the base
-	late     []segment // if run has stopped at a late entry: its file and the following ones
-	onlyLate bool      // run ignores the moment, and stops at the first entry that is not late
-}
-
-// unknownTimes returns nil unless run has stopped at a late entry. It applies the late entries to find
-// their revisions, so the store no longer has the state of the moment afterwards.
-func (p *replay) unknownTimes() *UnknownTimes {
-	if p.late == nil {
-		return nil
-	}
-	p.onlyLate = true
-	if err := p.run(p.late); err != nil {
-		_ = p.apply() // a gap or damage after the moment only shortens the reported range
-	}
-	return &UnknownTimes{From: p.known, To: p.last, Revision: p.machine.View().Keys.Revision}
+	times
 }
 
 // Bounds of the entries that are applied together.
@@ -318,14 +305,10 @@ func (p *replay) segment(s segment, later []segment) (done bool, err error) {
 			return false, &GapError{p.fs.PathJoin(p.dir, s.name), last + 1, index - 1, p.to, p.unread}
 		case p.onlyLate && !late:
 			return true, p.apply()
-		case !p.onlyLate && p.to.Revision == 0 && got.at.After(p.to.Time):
-			if late {
-				p.late = append([]segment{s}, later...)
+		case !p.onlyLate && p.to.Revision == 0:
+			if done, err := p.checkTime(got, late, s, later); done || err != nil {
+				return done, err
 			}
-			p.setBack = p.isSetBack(r, later)
-			return true, p.apply()
-		case !late:
-			p.known = got.at
 		}
 		p.unread = ""
 		// An entry raises the revision by one at most.
@@ -337,34 +320,6 @@ func (p *replay) segment(s segment, later []segment) (done bool, err error) {
 			}
 		}
 	}
-}
-
-// isSetBack reports whether a later entry, before the next base, is dated at or before the requested time. It reads the rest
-// of r, and the first entry of each later file.
-func (p *replay) isSetBack(r *segmentReader, later []segment) bool {
-	for {
-		got, err := r.next()
-		if err != nil {
-			break
-		}
-		if !got.at.After(p.to.Time) {
-			return true
-		}
-	}
-	for _, s := range later {
-		if s.first > p.nextBase {
-			break
-		}
-		r, err := openSegment(p.fs, p.fs.PathJoin(p.dir, s.name))
-		if err != nil {
-			return false
-		}
-		got, err := r.next()
-		if errors.Join(err, r.close()) == nil && !got.at.After(p.to.Time) {
-			return true
-		}
-	}
-	return false
 }
 
 // apply applies the waiting entries, and deletes the garbage of their compactions. The history since the base may be

@@ -100,7 +100,7 @@ func (w *Writer) resume() error {
 		if err := w.rewrite(a); err != nil {
 			return err
 		}
-		w.newest = a.tail[len(a.tail)-1].entry
+		w.newest, w.newestAt = a.tail[len(a.tail)-1].entry, a.tail[len(a.tail)-1].at
 		next = w.newest.GetIndex() + 1
 	case len(a.bases) > 0:
 		next = a.bases[len(a.bases)-1].index + 1

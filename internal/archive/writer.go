@@ -86,6 +86,7 @@ type Writer struct {
 	foreign  string        // the last file of an archive that belongs to another member; "" if there is none
 	next     uint64        // the index of the next entry to write; 0 before resume
 	newest   *raftpb.Entry // the last entry in the archive; nil if it is unknown
+	newestAt time.Time     // the time of that entry
 	pruned   time.Time     // when makeRoom last pruned
 	segment  vfs.File
 	buffer   []byte // reused by encode

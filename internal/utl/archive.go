@@ -65,6 +65,9 @@ func (t *tool) fromArchive(dir string, moment archive.Moment, scratch string) (p
 	if got.SetBack {
 		t.log.Warn("the clock of the member was set back: later states have this time, too; restore them with --revision", zap.Stringer("time", moment))
 	}
+	if got.BeforeSetBack > 0 {
+		t.log.Warn("the clock of the member was set back: the restored state may have later changes; omit them with --revision", zap.Int64("revision-before", got.BeforeSetBack))
+	}
 	if u := got.Unknown; u != nil {
 		fields := []zap.Field{zap.Time("from-time", u.From.UTC()), zap.Time("to-time", u.To.UTC())}
 		if u.Revision > got.Revision {
@@ -83,7 +86,7 @@ func (r *restore) moment() (m archive.Moment, err error) {
 	if (r.revision > 0) == (r.time != "") {
 		return m, errors.New("--archive needs either --revision or --time")
 	}
-	m.Revision = r.revision
+	m.Revision, m.Now = r.revision, time.Now()
 	if r.time != "" {
 		if m.Time, err = time.Parse(time.RFC3339, r.time); err != nil {
 			return m, fmt.Errorf("--time %q is not of the form 2006-01-02T15:04:05Z: %w", r.time, err)

@@ -1,0 +1,123 @@
+package archive
+
+import (
+	"errors"
+	"math"
+	"time"
+)
+
+const (
+	// leastStep is the smallest backward step of the member's clock that the archive takes into account.
+	leastStep = time.Second
+	// baseDelay is how much later than the entries after it a base may be dated.
+	baseDelay = time.Minute
+)
+
+// steppedBack reports whether the wall clock was set back between two readings.
+func steppedBack(first, second time.Time) bool {
+	return first.Round(0).Sub(second.Round(0)) > leastStep
+}
+
+// times has the state of a replay that searches for a time. The times of entries may be unknown, and need not ascend.
+type times struct {
+	known    time.Time // of the last entry that is not late (see header.LateTo), or of the base
+	late     []segment // if run has stopped at a late entry: its file and the following ones
+	onlyLate bool      // run ignores the moment, and stops at the first entry that is not late
+
+	nextBase      uint64    // the entry index of the following base; MaxUint64 if there is none
+	horizon       uint64    // nextInTime opens no file that begins after this index
+	highest       time.Time // the highest time so far, without those of a clock that was ahead
+	corrected     uint64    // the first entry after the correction of a clock that was ahead
+	setBack       bool      // see Restored
+	beforeSetBack int64     // see Restored
+}
+
+// newTimes returns the state for a replay that begins with bases[0].
+func newTimes(bases []base, now time.Time) times {
+	t := times{known: bases[0].made, highest: bases[0].made.Add(-baseDelay), nextBase: math.MaxUint64, horizon: math.MaxUint64}
+	// A start with a clock that is ahead makes a base, so its correction lies behind that base.
+	for i, b := range bases[1:] {
+		if i == 0 {
+			t.nextBase = b.index
+		} else if !b.made.After(now) {
+			t.horizon = b.index
+			break
+		}
+	}
+	return t
+}
+
+// checkTime is called for each entry before it is replayed, and reports whether the moment is before that entry.
+// The entry is in the file s, which the files in later follow.
+func (p *replay) checkTime(got record, late bool, s segment, later []segment) (done bool, err error) {
+	index := got.entry.GetIndex()
+	if index < p.corrected {
+		return false, nil
+	}
+	if got.at.After(p.to.Time) {
+		next := p.nextInTime(index, s, later)
+		if next != 0 && !p.to.Now.IsZero() && got.at.After(p.to.Now) {
+			p.corrected = next
+			return false, nil
+		}
+		if late {
+			p.late = append([]segment{s}, later...)
+		}
+		p.setBack = next != 0
+		return true, p.apply()
+	}
+	if !late {
+		p.known = got.at
+	}
+	switch {
+	case !got.at.Before(p.highest):
+		p.highest, p.beforeSetBack = got.at, 0
+	case p.beforeSetBack == 0 && steppedBack(p.highest, got.at):
+		err = p.apply()
+		p.beforeSetBack = p.machine.View().Keys.Revision
+	}
+	return false, err
+}
+
+// nextInTime returns an entry after index that is dated at or before the requested time, or 0. It reads all of s, but
+// only the first entry of each later file: the Writer begins a file when the clock is set back.
+func (p *replay) nextInTime(index uint64, s segment, later []segment) uint64 {
+	if r, err := openSegment(p.fs, p.fs.PathJoin(p.dir, s.name)); err == nil {
+		defer r.close() // the file was only read
+		for got, err := r.next(); err == nil; got, err = r.next() {
+			if got.entry.GetIndex() > index && !got.at.After(p.to.Time) {
+				return got.entry.GetIndex()
+			}
+		}
+	}
+	for _, s := range later {
+		if s.first > p.horizon {
+			break
+		}
+		r, err := openSegment(p.fs, p.fs.PathJoin(p.dir, s.name))
+		if err != nil {
+			return 0
+		}
+		got, err := r.next()
+		if errors.Join(err, r.close()) != nil || s.first <= index || got.at.After(p.to.Time) {
+			continue
+		}
+		if s.first <= p.nextBase || !got.at.Before(p.base.made) { // otherwise the clock was behind, long after the moment
+			return s.first
+		}
+	}
+	return 0
+}
+
+// unknownTimes returns nil unless run has stopped at a late entry. It applies the late entries to find
+// their revisions, so the store no longer has the state of the moment afterwards.
+func (p *replay) unknownTimes() *UnknownTimes {
+	if p.late == nil {
+		return nil
+	}
+	p.onlyLate = true
+	if err := p.run(p.late); err != nil {
+		_ = p.apply() // a gap or damage after the moment only shortens the reported range
+	}
+	return &UnknownTimes{From: p.known, To: p.last, Revision: p.machine.View().Keys.Revision}
+}
