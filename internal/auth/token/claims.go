@@ -14,6 +14,9 @@ const (
 	longest = 8 << 10
 	// shortest is the length of a token with three parts of one byte each, in base64.
 	shortest = 8
+	// mostAhead is how many seconds before its claim "iat" a token of this program is valid. Without that limit, a login at
+	// a member whose clock is years ahead would stay valid for years.
+	mostAhead = 24 * 60 * 60
 )
 
 // strict refuses non-canonical base64, so that a token has only one encoding.
@@ -126,6 +129,9 @@ func readClaims(b []byte) (c claims, ok bool) {
 			return c, false
 		}
 		c.print, c.bound = [16]byte(raw), true
+		if iat := 0.0; c.expires && o.take("iat", &iat) {
+			c.begins = max(c.begins, nanos(iat-mostAhead))
+		}
 	}
 	return c, true
 }

@@ -186,6 +186,25 @@ func TestForeignTokens(t *testing.T) {
 	require.False(t, read.Good(c.now().Add(-time.Second)))
 }
 
+func TestSigned_RefusesALoginOfAClockThatWasFarAhead(t *testing.T) {
+	private, _ := keyFiles(t, newRSA(t, 1024))
+	for _, tc := range []struct {
+		ttl   string
+		ahead time.Duration
+		want  error
+	}{{"5m", 24 * time.Hour, nil}, {"5m", 24*time.Hour + time.Second, ErrInvalid}, {"5m", 600_000 * time.Hour, ErrInvalid}, {"never", 600_000 * time.Hour, nil}} {
+		p, c, _ := startSigned(t, "jwt,sign-method=RS256,priv-key="+private+",ttl="+tc.ttl)
+		c.add(tc.ahead)
+		text, err := p.Issue(Login{User: "alice"})
+		require.NoError(t, err)
+		_, err = p.Read(text)
+		require.NoError(t, err)
+		c.add(-tc.ahead)
+		_, err = p.Read(text)
+		require.Equal(t, tc.want, err, tc)
+	}
+}
+
 func TestHostileTokens(t *testing.T) {
 	k, other := newRSA(t, 1024), newRSA(t, 1024)
 	private, public := keyFiles(t, k)
@@ -761,7 +780,7 @@ func plainly(text string, public *rsa.PublicKey, now time.Time) (user string, go
 	if print := claims["pwf"]; print != nil {
 		s, ok := print.(string)
 		b, err := base64.RawURLEncoding.Strict().DecodeString(s)
-		if !ok || err != nil || len(b) != 16 {
+		if iat, _ := claims["iat"].(float64); !ok || err != nil || len(b) != 16 || (iat-24*60*60)*1e9 > float64(now.UnixNano()) {
 			return "", false
 		}
 	}
