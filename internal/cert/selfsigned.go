@@ -40,13 +40,16 @@ func (s *SelfSigned) paths() (cert, key string) {
 func (s *SelfSigned) ensure(now time.Time) error {
 	cert, key := s.paths()
 	pair, err := tls.LoadX509KeyPair(cert, key)
+	from := now.Add(-clockSlack)
 	switch {
 	case err == nil && now.Before(pair.Leaf.NotAfter):
 		return nil
+	case err == nil: // if the clock is ahead, the new certificate must still be valid after its correction
+		from = pair.Leaf.NotBefore
 	case errors.As(err, new(*fs.PathError)) && !errors.Is(err, fs.ErrNotExist): // the files may be valid, and clients may trust them
 		return fmt.Errorf("%s: %w", s.Setting, err)
 	}
-	if err := s.make(now); err != nil {
+	if err := s.make(from, now); err != nil {
 		return fmt.Errorf("%s: make a certificate: %w", s.Setting, err)
 	}
 	return nil
@@ -54,12 +57,12 @@ func (s *SelfSigned) ensure(now time.Time) error {
 
 // make replaces both files. After a crash between the two writes the files do not match, and the
 // next start replaces them.
-func (s *SelfSigned) make(now time.Time) error {
+func (s *SelfSigned) make(notBefore, now time.Time) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
 	}
-	der, err := s.sign(key, now)
+	der, err := s.sign(key, notBefore, now.AddDate(int(s.Years), 0, 0))
 	if err != nil {
 		return err
 	}
@@ -78,7 +81,7 @@ func (s *SelfSigned) make(now time.Time) error {
 }
 
 // sign creates the certificate for a key.
-func (s *SelfSigned) sign(key *ecdsa.PrivateKey, now time.Time) ([]byte, error) {
+func (s *SelfSigned) sign(key *ecdsa.PrivateKey, notBefore, notAfter time.Time) ([]byte, error) {
 	number, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, err
@@ -86,8 +89,8 @@ func (s *SelfSigned) sign(key *ecdsa.PrivateKey, now time.Time) ([]byte, error) 
 	template := &x509.Certificate{
 		SerialNumber:          number.Add(number, big.NewInt(1)),
 		Subject:               pkix.Name{Organization: []string{"etcd"}},
-		NotBefore:             now.Add(-clockSlack),
-		NotAfter:              now.AddDate(int(s.Years), 0, 0),
+		NotBefore:             notBefore,
+		NotAfter:              notAfter,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		BasicConstraintsValid: true,

@@ -55,15 +55,26 @@ func TestSelfSignedCertificate(t *testing.T) {
 	require.NotEqual(t, first, second)
 
 	// So is an expired certificate, at a start or while it is used.
-	require.NoError(t, made.make(time.Now().AddDate(-3, 0, 0)))
+	require.NoError(t, made.make(time.Unix(0, 0), time.Now().AddDate(-3, 0, 0)))
 	third := serial(begin())
 	require.NotEqual(t, second, third)
 	running := begin()
-	require.NoError(t, made.make(time.Now().AddDate(-2, 0, 0).Add(time.Second)))
+	require.NoError(t, made.make(time.Unix(0, 0), time.Now().AddDate(-2, 0, 0).Add(time.Second)))
 	require.Eventually(t, func() bool { _, err := tls.LoadX509KeyPair(made.paths()); return err == nil }, time.Minute, time.Millisecond)
 	ending := serial(running)
 	require.Eventually(t, func() bool { return serial(running) != ending }, time.Minute, 50*time.Millisecond)
 
 	_, err = NewServer(ServerOptions{SelfSigned: &SelfSigned{Dir: "/proc/none", Years: 1, Setting: "--auto-tls"}})
 	require.ErrorContains(t, err, "--auto-tls: make a certificate: ")
+}
+
+func TestSelfSigned_SurvivesAClockThatIsAhead(t *testing.T) {
+	s := &SelfSigned{Dir: t.TempDir(), Hosts: []string{"localhost"}, Years: 1}
+	now := time.Now()
+	require.NoError(t, s.ensure(now))
+	require.NoError(t, s.ensure(now.AddDate(70, 0, 0)))
+	pair, err := tls.LoadX509KeyPair(s.paths())
+	require.NoError(t, err)
+	require.Greater(t, pair.Leaf.NotAfter, now.AddDate(70, 0, 0))
+	require.Less(t, pair.Leaf.NotBefore, now)
 }
