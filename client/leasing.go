@@ -218,7 +218,13 @@ func (l *leasing) end(id LeaseID) {
 func (l *leasing) expired(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return now.After(l.mu.until)
+	return l.expiredLocked(now)
+}
+
+// expiredLocked reports whether the lease may have ended, by the monotonic clock or by the wall clock. The monotonic
+// clock may stop while the machine is suspended.
+func (l *leasing) expiredLocked(now time.Time) bool {
+	return now.After(l.mu.until) || now.Round(0).After(l.mu.until)
 }
 
 // renew renews the lease, and returns the revision of the member that has answered.

@@ -45,7 +45,7 @@ func (l *leasing) get(ctx context.Context, c *Client, m method, req *etcdserverp
 func (l *leasing) cached(key string, req *etcdserverpb.RangeRequest, now time.Time) (one *leased, res *GetResponse) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.lease == 0 || now.After(l.mu.until) {
+	if l.mu.lease == 0 || l.expiredLocked(now) {
 		return nil, nil
 	}
 	one = l.mu.held[key]
