@@ -58,7 +58,8 @@ type conn struct {
 	fields reply  // the fields of the header block being decoded
 	credit int
 
-	read atomic.Int64 // when bytes last arrived or a call began on the idle connection, in Unix nanoseconds
+	created time.Time
+	read    atomic.Int64 // when bytes last arrived or a call began on the idle connection, in nanoseconds since created
 
 	mu struct {
 		sync.Mutex
@@ -92,7 +93,7 @@ type call struct {
 }
 
 func newConn(nc net.Conn, authority string, change func(*conn, bool)) *conn {
-	c := &conn{nc: nc, authority: encodeFields(":authority", authority), change: change, reader: nc}
+	c := &conn{nc: nc, authority: encodeFields(":authority", authority), change: change, reader: nc, created: time.Now()}
 	if s, ok := socket.Of(nc); ok {
 		c.socket, c.reader = s, s
 	}
@@ -112,7 +113,7 @@ func newConn(nc net.Conn, authority string, change func(*conn, bool)) *conn {
 
 // serve runs the connection to its end, and returns the reason. The caller closes removed to drain the connection.
 func (c *conn) serve(k Keepalive, removed <-chan struct{}) error {
-	c.read.Store(time.Now().UnixNano())
+	c.markRead()
 	var tasks sync.WaitGroup
 	tasks.Go(c.routineWrite)
 	c.flush()
@@ -148,11 +149,17 @@ func (c *conn) fail(err error) {
 	}
 }
 
+// markRead sets read to the present. It uses the monotonic clock, so that a step of the wall clock does not hide a silent server.
+func (c *conn) markRead() { c.read.Store(int64(time.Since(c.created))) }
+
+// since returns the time since a value of read.
+func (c *conn) since(read int64) time.Duration { return time.Since(c.created) - time.Duration(read) }
+
 // isStuck reports whether calls are pending and nothing was read for longer than stuck.
 func (c *conn) isStuck() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.mu.calls) > 0 && time.Since(time.Unix(0, c.read.Load())) > stuck
+	return len(c.mu.calls) > 0 && c.since(c.read.Load()) > stuck
 }
 
 // send appends a request to the write buffer. It returns false if the connection cannot accept it now.
@@ -177,7 +184,7 @@ func (c *conn) sendLocked(block, message []byte, a Answerer) bool {
 		return false
 	}
 	if len(c.mu.calls) == 0 {
-		c.read.Store(time.Now().UnixNano())
+		c.markRead()
 	}
 	c.mu.resizeTable = false
 	id := c.mu.next
@@ -248,8 +255,8 @@ func (c *conn) control(frame []byte) {
 
 // routineProbe pings a server that is silent while calls are open, and closes the connection if it stays silent.
 func (c *conn) routineProbe(k Keepalive, stop chan struct{}) {
-	var pinged int64  // c.read at the last ping
-	var due time.Time // the deadline of its answer
+	pinged := int64(-1) // c.read at the last ping
+	var due time.Time   // the deadline of its answer
 	for wait := k.Time; ; {
 		select {
 		case <-time.After(wait):
@@ -259,7 +266,7 @@ func (c *conn) routineProbe(k Keepalive, stop chan struct{}) {
 		c.mu.Lock()
 		open, read := len(c.mu.calls), c.read.Load()
 		c.mu.Unlock()
-		switch silent := time.Since(time.Unix(0, read)); {
+		switch silent := c.since(read); {
 		case open == 0:
 			wait = k.Time
 		case read == pinged:
@@ -268,7 +275,7 @@ func (c *conn) routineProbe(k Keepalive, stop chan struct{}) {
 				return
 			}
 		case silent < k.Time:
-			wait = k.Time - max(silent, 0)
+			wait = k.Time - silent
 		default:
 			pinged, due, wait = read, time.Now().Add(k.Timeout), min(k.Time, k.Timeout)
 			c.control(append(appendFrame(nil, 8, http2.FramePing, 0, 0), make([]byte, 8)...))

@@ -3,7 +3,6 @@ package caller
 import (
 	"encoding/binary"
 	"fmt"
-	"time"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
@@ -17,7 +16,7 @@ type source struct{ c *conn }
 func (s *source) Read(p []byte) (int, error) {
 	s.c.batch.Flush()
 	n, err := s.c.reader.Read(p)
-	s.c.read.Store(time.Now().UnixNano())
+	s.c.markRead()
 	return n, err
 }
 

@@ -20,7 +20,7 @@ type steady struct {
 	logger *zap.Logger
 	once   sync.Once
 	closed chan struct{}
-	logged atomic.Int64 // when the last line was logged, in Unix nanoseconds
+	logged atomic.Pointer[time.Time] // when the last line was logged
 }
 
 // Steady returns l with an Accept that tries again after every error, with a growing pause, until the listener is
@@ -42,8 +42,8 @@ func (s *steady) Accept() (net.Conn, error) {
 			return nil, net.ErrClosed
 		default:
 		}
-		if now := time.Now().UnixNano(); now-s.logged.Load() >= int64(time.Second) {
-			s.logged.Store(now)
+		if last := s.logged.Load(); last == nil || time.Since(*last) >= time.Second {
+			s.logged.Store(new(time.Now()))
 			s.logger.Warn("accept failed; retrying", zap.Stringer("address", s.Addr()), zap.Error(err))
 		}
 		wait := time.NewTimer(pause)

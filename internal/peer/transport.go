@@ -290,12 +290,12 @@ func (t *Transport) Stats() Stats {
 }
 
 // sometimes limits how often a log line is written: at most once per logPause.
-type sometimes struct{ last atomic.Int64 }
+type sometimes struct{ last atomic.Pointer[time.Time] }
 
 // logPause is the least time between two log lines that share a sometimes.
 const logPause = 30 * time.Second
 
 func (s *sometimes) now() bool {
-	now, last := time.Now().UnixNano(), s.last.Load()
-	return (last == 0 || now-last >= int64(logPause)) && s.last.CompareAndSwap(last, now)
+	last := s.last.Load()
+	return (last == nil || time.Since(*last) >= logPause) && s.last.CompareAndSwap(last, new(time.Now()))
 }
