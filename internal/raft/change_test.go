@@ -252,6 +252,25 @@ func TestTransferToBest_AvoidsAVoterThatHasGoneSilent(t *testing.T) {
 	require.EqualValues(t, 3, sent[0].GetTo())
 }
 
+// An idle leader chose the voter with the lowest ID, even if that one was in another region.
+func TestTransferToBest_PrefersTheVoterThatAcknowledgedFirst(t *testing.T) {
+	for _, order := range [][]uint64{{2, 3, 2}, {3, 2, 3}} { // the third acknowledgement is a repetition
+		n := newNode(t, 1, hardState(1, 0, 1), 1, []uint64{1, 2, 3})
+		require.NoError(t, n.Campaign())
+		settle(t, n)
+		require.NoError(t, n.Step(vote(2, 1, 2)))
+		settle(t, n)
+		for _, from := range order {
+			require.NoError(t, n.Step(acknowledgement(from, 2, 2)))
+			settle(t, n)
+		}
+		require.True(t, n.TransferToBest())
+		sent, _, _ := settle(t, n)
+		require.Len(t, sent, 1)
+		require.Equal(t, order[0], sent[0].GetTo())
+	}
+}
+
 func changeAt(term, index uint64, data []byte) *raftpb.Entry {
 	e := entry(term, index, string(data))
 	e.Type = raftpb.EntryConfChange.Enum()

@@ -174,7 +174,7 @@ func New(c Config) (*Node, error) {
 		logger:      logger,
 		repeats:     repeats{},
 		empties:     emptyAppends{},
-		activity:    activity{last: map[uint64]int64{}, patience: 2 * int64(c.ElectionTicks)},
+		activity:    activity{last: map[uint64]int64{}, accepted: map[uint64]acceptance{}, patience: 2 * int64(c.ElectionTicks)},
 		term:        c.HardState.GetTerm(),
 		vote:        c.HardState.GetVote(),
 		commit:      hard.GetCommit(),
@@ -216,12 +216,13 @@ func (n *Node) Transfer(to uint64) {
 }
 
 // TransferToBest transfers leadership to the active voter with the longest log. Among equal logs, it prefers the voter that
-// has answered last. It reports whether there is such a voter.
+// has answered in the latest tick, and then the one that had that log first, because it is nearer or has the faster disk.
+// It reports whether there is such a voter.
 func (n *Node) TransferToBest() bool {
 	var to uint64
 	var match uint64
 	for _, p := range n.Progress() {
-		better := to == 0 || p.Match > match || p.Match == match && n.activity.last[p.ID] > n.activity.last[to]
+		better := to == 0 || p.Match > match || p.Match == match && n.activity.better(p.ID, to)
 		if p.ID != n.id && p.Active && !p.Learner && better {
 			to, match = p.ID, p.Match
 		}
@@ -251,6 +252,9 @@ func (n *Node) Step(m *raftpb.Message) error {
 	case raftpb.MsgAppResp:
 		if !m.GetReject() || isRequest(m) { // after a lost append, all appends behind it are rejected
 			delete(n.repeats, m.GetFrom())
+		}
+		if !m.GetReject() {
+			n.activity.accept(m.GetFrom(), m.GetIndex())
 		}
 		if n.exceeds(m, s) {
 			return nil

@@ -117,9 +117,29 @@ type activity struct {
 	now      int64 // ticks so far
 	last     map[uint64]int64
 	patience int64 // ticks without a message after which a member is not active
+
+	accepted    map[uint64]acceptance // the last one of each member
+	acceptances uint64                // their number so far
 }
 
+// acceptance is a member's first acknowledgement of an index. order is its place among those of all members.
+type acceptance struct{ index, order uint64 }
+
 func (a *activity) note(id uint64) { a.last[id] = a.now }
+
+// accept records that a member has acknowledged the log up to index.
+func (a *activity) accept(id, index uint64) {
+	if a.accepted[id].index != index {
+		a.acceptances++
+		a.accepted[id] = acceptance{index, a.acceptances}
+	}
+}
+
+// better reports whether member x has answered in a later tick than member y. For the same tick, it reports whether
+// x has acknowledged its last entry earlier.
+func (a *activity) better(x, y uint64) bool {
+	return cmp.Or(cmp.Compare(a.last[y], a.last[x]), cmp.Compare(a.accepted[x].order, a.accepted[y].order)) < 0
+}
 
 // recent reports whether a message from the member arrived within the last a.patience ticks.
 func (a *activity) recent(id uint64) bool {
