@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/term"
@@ -70,6 +71,9 @@ func newClient(ctx context.Context, c client.Config) (*client.Client, error) {
 	return cl, nil
 }
 
+// longestDial is the dial timeout from which reach does not double it any more.
+const longestDial = 15 * time.Second
+
 // reach does the same as connect, for commands that run until they are stopped, such as watch.
 // It blocks until a member answers or ctx ends, and logs the reason for waiting.
 func (t *tool) reach(ctx context.Context) (*client.Client, error) {
@@ -93,6 +97,8 @@ func (t *tool) reach(ctx context.Context) (*client.Client, error) {
 			}
 		} else if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return nil, err // for example after a refused login
+		} else if config.DialTimeout < longestDial {
+			config.DialTimeout *= 2 // a new client repeats the handshakes and the login, which may all be slow
 		}
 		if err.Error() != logged {
 			logged = err.Error()
