@@ -157,7 +157,9 @@ func (p *peers) openDatabase(to uint64, at *raftpb.SnapshotMetadata) (members []
 
 // snapshotSent reports the outcome of a snapshot to the replica.
 func (p *peers) snapshotSent(id uint64, ok bool) {
-	p.m.logger.Info("sent snapshot", hexID("peer-id", id), zap.Bool("arrived", ok))
+	if ok { // the transport logs failures
+		p.m.logger.Info("sent snapshot", hexID("peer-id", id))
+	}
 	p.m.replica.ReportSnapshot(id, ok)
 }
 

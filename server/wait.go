@@ -66,6 +66,8 @@ func (m *Member) sayWaiting() {
 	}
 	why := "this member lags behind its leader"
 	switch {
+	case s.Leader == 0 && s.LastIndex == 0: // a member that joins does not know the leader as a member yet
+		why = "this member has not received entries or a snapshot from a leader"
 	case s.Leader == 0:
 		why = "the members have no leader"
 		fields = append(fields, zap.Uint64("last-term", s.LastTerm), zap.Uint64("last-index", s.LastIndex))
