@@ -171,5 +171,6 @@ func head(h http.Header) []byte {
 		b = fmt.Appendf(b, "%s: %s\r\n", name, h.Get(name))
 	}
 	b = fmt.Appendf(b, "Date: %s\r\n", time.Now().UTC().Format(http.TimeFormat))
+	b = append(b, "X-Accel-Buffering: no\r\n"...) // otherwise nginx holds the end of a message until more bytes follow
 	return append(b, "Transfer-Encoding: chunked\r\n\r\n"...)
 }

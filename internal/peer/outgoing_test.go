@@ -1,8 +1,11 @@
 package peer
 
 import (
+	"bufio"
+	"bytes"
 	"io"
 	"net"
+	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -70,4 +73,11 @@ func TestOutgoing_DropsCopiesOfAnUnwrittenAppend(t *testing.T) {
 			require.Len(t, items, c.queued)
 		})
 	}
+}
+
+// Behind nginx, a put of 5 KB at a follower took 1.7 s.
+func TestHead_TurnsOffTheBufferOfNginx(t *testing.T) {
+	res, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(head(http.Header{}))), nil)
+	require.NoError(t, err)
+	require.Equal(t, "no", res.Header.Get("X-Accel-Buffering"))
 }

@@ -29,7 +29,7 @@ func recordedNode(t *testing.T, id uint64, url string) *node {
 	})
 }
 
-var volatile = regexp.MustCompile(`(?m)^(Date|Host|` + HeaderArchive + `|` + StoreFormat + `): .*\r\n|"Now":"[^"]*"|(?m)^Content-Length: [45]\d\r\n`)
+var volatile = regexp.MustCompile(`(?m)^(Date|Host|X-Accel-Buffering|` + HeaderArchive + `|` + StoreFormat + `): .*\r\n|"Now":"[^"]*"|(?m)^Content-Length: [45]\d\r\n`)
 
 // lasting removes headers that differ between runs, or differ intentionally.
 func lasting(b []byte) string { return volatile.ReplaceAllString(string(b), "") }
