@@ -279,9 +279,9 @@ func TestWrite_GivesEachBranchTwoChildren(t *testing.T) {
 	check := func(t *testing.T, c content) {
 		t.Helper()
 		file := c.file(t)
-		for at := firstPage * pageSize; at < len(file); at += pageSize * (1 + int(order.Uint32(file[at+12:]))) {
-			if order.Uint16(file[at+8:]) == branchPage {
-				require.GreaterOrEqual(t, int(order.Uint16(file[at+10:])), 2, "page %d, with %d keys", at/pageSize, len(c["key"]))
+		for at := firstPage * pageSize; at < len(file); at += pageSize * (1 + int(native.Uint32(file[at+12:]))) {
+			if native.Uint16(file[at+8:]) == branchPage {
+				require.GreaterOrEqual(t, int(native.Uint16(file[at+10:])), 2, "page %d, with %d keys", at/pageSize, len(c["key"]))
 			}
 		}
 		require.Equal(t, c, read(t, file))
@@ -378,4 +378,16 @@ func TestWrite_CollectsPagesIntoPieces(t *testing.T) {
 	require.Less(t, int64(len(out.sizes)), plan.Bytes()/(8*pageSize))
 	require.LessOrEqual(t, slices.Max(out.sizes), 32*pageSize)
 	require.ErrorIs(t, Write(&pieces{room: plan.Bytes() - 1}, plan, c.write), errNoRoom)
+}
+
+// The library wrote the file on s390x, with pages of 1 KiB.
+func TestOpen_ReadsABigEndianFile(t *testing.T) {
+	file, err := os.ReadFile("testdata/s390x.db")
+	require.NoError(t, err)
+	require.EqualValues(t, uint32(metaMagic), binary.BigEndian.Uint32(file[pageHeaderBytes:]))
+	want := content{"inline": {"k": "v"}, "tree": {}}
+	for i := range 60 {
+		want["tree"][fmt.Sprint(i)] = fmt.Sprint("value ", i)
+	}
+	require.Equal(t, want, read(t, file))
 }

@@ -19,10 +19,10 @@ func TestForEach_FindsDamagedTrees(t *testing.T) {
 		damage func(firstLeaf, branch []byte)
 		want   string
 	}{
-		"empty leaf":   {func(leaf, _ []byte) { order.PutUint16(leaf[10:], 0) }, "it is empty"},
-		"empty branch": {func(_, branch []byte) { order.PutUint16(branch[10:], 0) }, "it is empty"},
-		"wrong child":  {func(_, branch []byte) { order.PutUint64(branch[pageHeaderBytes+8:], firstPage+1) }, "out of order"},
-		"overflow":     {func(leaf, _ []byte) { order.PutUint32(leaf[12:], leaves) }, "overlaps others"},
+		"empty leaf":   {func(leaf, _ []byte) { native.PutUint16(leaf[10:], 0) }, "it is empty"},
+		"empty branch": {func(_, branch []byte) { native.PutUint16(branch[10:], 0) }, "it is empty"},
+		"wrong child":  {func(_, branch []byte) { native.PutUint64(branch[pageHeaderBytes+8:], firstPage+1) }, "out of order"},
+		"overflow":     {func(leaf, _ []byte) { native.PutUint32(leaf[12:], leaves) }, "overlaps others"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := records(leaves, 8, pageSize-100).file(t)

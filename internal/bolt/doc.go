@@ -12,5 +12,5 @@
 // A file consists of pages of equal size. Pages 0 and 1 each hold a version of the meta
 // data; the newer valid one is used. The meta data points to the root, a B+ tree of buckets.
 // Each bucket is a B+ tree of keys and values. Integers have the byte order of the machine that
-// wrote the file; only little-endian files are supported.
+// wrote the file; Open reads both orders.
 package bolt

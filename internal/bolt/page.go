@@ -28,10 +28,12 @@ const (
 // bucketElement is the flag of a leaf's element with a bucket as its value.
 const bucketElement = 0x01
 
-var order = binary.LittleEndian
+// native is the byte order of the files that Write makes. bbolt reads only files in the byte order of its processor.
+var native = binary.NativeEndian
 
 // meta has the contents of the first two pages.
 type meta struct {
+	order    binary.ByteOrder // of a file that was read
 	pageSize uint32
 	root     uint64 // page of the tree of buckets
 	freelist uint64 // page of the list of free pages
@@ -40,30 +42,35 @@ type meta struct {
 }
 
 func appendPageHeader(b []byte, id uint64, flags, count uint16, overflow uint32) []byte {
-	b = order.AppendUint64(b, id)
-	b = order.AppendUint16(b, flags)
-	b = order.AppendUint16(b, count)
-	return order.AppendUint32(b, overflow)
+	b = native.AppendUint64(b, id)
+	b = native.AppendUint16(b, flags)
+	b = native.AppendUint16(b, count)
+	return native.AppendUint32(b, overflow)
 }
 
 func (m *meta) append(b []byte) []byte {
 	begin := len(b)
-	b = order.AppendUint32(b, metaMagic)
-	b = order.AppendUint32(b, metaVersion)
-	b = order.AppendUint32(b, m.pageSize)
-	b = order.AppendUint32(b, 0)
-	b = order.AppendUint64(b, m.root)
-	b = order.AppendUint64(b, 0)
-	b = order.AppendUint64(b, m.freelist)
-	b = order.AppendUint64(b, m.pages)
-	b = order.AppendUint64(b, m.txid)
-	return order.AppendUint64(b, checksum(b[begin:]))
+	b = native.AppendUint32(b, metaMagic)
+	b = native.AppendUint32(b, metaVersion)
+	b = native.AppendUint32(b, m.pageSize)
+	b = native.AppendUint32(b, 0)
+	b = native.AppendUint64(b, m.root)
+	b = native.AppendUint64(b, 0)
+	b = native.AppendUint64(b, m.freelist)
+	b = native.AppendUint64(b, m.pages)
+	b = native.AppendUint64(b, m.txid)
+	return native.AppendUint64(b, checksum(b[begin:]))
 }
 
 // parseMeta returns the meta data in b, which is metaBytes long. ok is false if it is
 // damaged or of an unknown version.
 func parseMeta(b []byte) (m meta, ok bool) {
+	var order binary.ByteOrder = binary.LittleEndian
+	if order.Uint32(b) != metaMagic {
+		order = binary.BigEndian
+	}
 	m = meta{
+		order:    order,
 		pageSize: order.Uint32(b[8:]),
 		root:     order.Uint64(b[16:]),
 		freelist: order.Uint64(b[32:]),

@@ -2,6 +2,7 @@ package bolt
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -94,10 +95,10 @@ func (f *File) ForEach(bucket string, fn func(key, value []byte) error) (found b
 		}
 		return fn(e.key, e.value)
 	}
-	if root := order.Uint64(inside); root != 0 {
+	if root := f.meta.order.Uint64(inside); root != 0 {
 		err = f.walk(root, each)
 	} else { // a small bucket is stored inline, in its parent's leaf
-		err = leaf(inside[bucketBytes:], ascending(each))
+		err = leaf(f.meta.order, inside[bucketBytes:], ascending(each))
 	}
 	if err != nil {
 		return true, fmt.Errorf("bucket %q: %w", bucket, err)
@@ -125,6 +126,7 @@ type walk struct {
 }
 
 func (w *walk) descend(id uint64, depth int) error {
+	order := w.file.meta.order
 	page, err := w.file.page(id, w.bufs[depth])
 	if err != nil {
 		return err
@@ -140,7 +142,7 @@ func (w *walk) descend(id uint64, depth int) error {
 	case count == 0 && (depth > 0 || flags&leafPage == 0):
 		return fmt.Errorf("page %d is damaged: it is empty", id)
 	case flags&leafPage != 0:
-		if err := leaf(page, w.fn); errors.Is(err, errPage) || errors.Is(err, errOrder) {
+		if err := leaf(order, page, w.fn); errors.Is(err, errPage) || errors.Is(err, errOrder) {
 			return fmt.Errorf("page %d %w", id, err)
 		} else if err != nil {
 			return err
@@ -166,7 +168,7 @@ func (f *File) page(id uint64, buf []byte) ([]byte, error) {
 	if id < 2 || id >= f.meta.pages {
 		return nil, fmt.Errorf("page %d is named, and the file has %d", id, f.meta.pages)
 	}
-	size := int64(f.meta.pageSize)
+	order, size := f.meta.order, int64(f.meta.pageSize)
 	page := slices.Grow(buf[:0], int(size))[:size]
 	if _, err := f.from.ReadAt(page, int64(id)*size); err != nil {
 		return nil, fmt.Errorf("page %d: %w", id, err)
@@ -207,7 +209,7 @@ func ascending(fn func(element) error) func(element) error {
 }
 
 // leaf calls fn with each element of a leaf.
-func leaf(page []byte, fn func(element) error) error {
+func leaf(order binary.ByteOrder, page []byte, fn func(element) error) error {
 	if len(page) < pageHeaderBytes {
 		return errPage
 	}

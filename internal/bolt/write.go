@@ -51,7 +51,7 @@ func layOut(w io.Writer, content func(*Writer) error) (Plan, error) {
 	}
 	b.endBucket()
 	for _, bucket := range b.buckets {
-		value := order.AppendUint64(order.AppendUint64(nil, bucket.root), 0)
+		value := native.AppendUint64(native.AppendUint64(nil, bucket.root), 0)
 		b.add(&b.root, item{flags: bucketElement, key: bucket.name, value: value, size: len(value)})
 	}
 	root := b.end(&b.root)
@@ -247,14 +247,14 @@ func (b *Writer) write(items []item, size int, branch bool) {
 	offset := len(items) * elementBytes // from an element to its key
 	for _, i := range items {
 		if branch {
-			page = order.AppendUint32(page, uint32(offset))
-			page = order.AppendUint32(page, uint32(len(i.key)))
-			page = order.AppendUint64(page, i.page)
+			page = native.AppendUint32(page, uint32(offset))
+			page = native.AppendUint32(page, uint32(len(i.key)))
+			page = native.AppendUint64(page, i.page)
 		} else {
-			page = order.AppendUint32(page, i.flags)
-			page = order.AppendUint32(page, uint32(offset))
-			page = order.AppendUint32(page, uint32(len(i.key)))
-			page = order.AppendUint32(page, uint32(len(i.value)))
+			page = native.AppendUint32(page, i.flags)
+			page = native.AppendUint32(page, uint32(offset))
+			page = native.AppendUint32(page, uint32(len(i.key)))
+			page = native.AppendUint32(page, uint32(len(i.value)))
 		}
 		offset += len(i.key) + len(i.value) - elementBytes
 	}
