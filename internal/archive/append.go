@@ -90,7 +90,7 @@ func (w *Writer) write(records []record) (n int, err error) {
 		err = w.segment.Sync()
 	}
 	if err == nil {
-		w.written, w.since = w.written+bytes, w.since+bytes
+		w.written, w.since = w.written+bytes, w.since+int64(bytes)
 	}
 	return n, err
 }
@@ -154,7 +154,7 @@ func (w *Writer) beginSegment(h header, records []record) error {
 		return errors.Join(err, f.Close())
 	}
 	w.segment, w.written, w.afterGap = f, bytes, false
-	w.since += bytes - len(line)
+	w.since += int64(bytes - len(line))
 	return nil
 }
 

@@ -90,7 +90,7 @@ func TestWrite_PutsABacklogIntoANewFile(t *testing.T) {
 	require.NoError(t, w.Write())
 	require.Greater(t, len(syncs), 1, "on the simulated disk, each start of writeback is a sync")
 	require.Equal(t, []string{segmentName(2) + partSuffix}, slices.Compact(syncs), "a restart ignores this file until it is durable")
-	require.Greater(t, w.since, backlogBytes, "the backlog counts towards the next base")
+	require.Greater(t, w.since, int64(backlogBytes), "the backlog counts towards the next base")
 	h.requireRevision(fs.CrashImage(disk.LoseAll{}), h.machine.View().Keys.Revision)
 }
 

@@ -146,7 +146,7 @@ type inspected struct {
 	tail   []record
 	header        // for a file that begins with tail
 	gap    uint64 // the first entry after the newest gap
-	since  int    // about the bytes of the entries after the newest base
+	since  int64  // about the bytes of the entries after the newest base
 	// damaged means that more bytes follow tail, in its file or a later one, than a write of several records has. So tail
 	// was not in the last write.
 	damaged bool
@@ -180,7 +180,7 @@ func (w *Writer) inspect() (*inspected, error) {
 			return nil, err
 		}
 		if !old {
-			a.since += int(r.left)
+			a.since += int64(r.left)
 		}
 		if r.AfterGap {
 			a.gap = max(a.gap, s.first)

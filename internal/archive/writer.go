@@ -93,7 +93,7 @@ type Writer struct {
 	written  int    // bytes of the segment
 	afterGap bool   // entries are missing before next
 	retrying bool   // the last append failed; the next one syncs each batchBytes, so that a full disk keeps the part that fits
-	since    int    // bytes of entries since the newest base was begun
+	since    int64  // bytes of entries since the newest base was begun
 	covered  uint64 // a base at this index or a later one exists, or is wanted
 	baseMade time.Time
 	looked   time.Time // when Write was last called

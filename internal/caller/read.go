@@ -3,6 +3,7 @@ package caller
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
@@ -233,7 +234,7 @@ func (one *call) add(data []byte) {
 // the Answerer has no room, begin cancels the call and returns false. The buffer grows as data arrives, because the
 // announced size is not trusted.
 func (c *conn) begin(id uint32, one *call) bool {
-	one.size = int(binary.BigEndian.Uint32(one.prefix[1:]))
+	one.size = int(min(uint(binary.BigEndian.Uint32(one.prefix[1:])), math.MaxInt-5)) // an int may have 32 bits
 	one.message = make([]byte, 0, min(one.size, defaultWindow))
 	more := one.size + 5 - defaultWindow
 	switch {

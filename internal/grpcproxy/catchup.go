@@ -3,6 +3,7 @@ package grpcproxy
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"google.golang.org/grpc"
@@ -241,7 +242,7 @@ func (g *group) takeLocked(w *watcher, r *response) bool {
 	default:
 		room := budget
 		if w.open {
-			room = 1 << 62
+			room = math.MaxInt >> 1
 		}
 		if !g.offerLocked(w.stream, w.id, r.body(), room) {
 			return false

@@ -2,6 +2,7 @@ package grpcproxy
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -193,7 +194,7 @@ func (g *group) headerLocked() header {
 // pushLocked sends a response regardless of the stream's backlog. It is for answers and cancellations: the
 // client's requests bound their number.
 func (g *group) pushLocked(cs *clientStream, id int64, r *response) {
-	g.offerLocked(cs, id, r.body(), 1<<62)
+	g.offerLocked(cs, id, r.body(), math.MaxInt>>1)
 }
 
 // notifyLocked sends a periodic progress notification. If the stream has no room, the notification is skipped.

@@ -3,6 +3,7 @@ package grpcproxy
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -372,7 +373,7 @@ func (g *group) handOutLocked(sh *shared, r *response) {
 		}
 		room := budget
 		if w.open { // the client has earlier fragments, so it must get the rest
-			room = 1 << 62
+			room = math.MaxInt >> 1
 		}
 		if !g.offerLocked(w.stream, w.id, own, room) {
 			lagging = append(lagging, w)

@@ -135,14 +135,14 @@ func (l Limits) withDefaults() Limits {
 func (l Limits) Validate() error {
 	ints := []struct {
 		name string
-		v    int
+		v    int64
 	}{
-		{"MaxConnections", l.MaxConnections}, {"MaxMessage", l.MaxMessage}, {"HeaderListBytes", l.HeaderListBytes},
-		{"ControlBurst", l.ControlBurst}, {"ControlRate", l.ControlRate},
-		{"ControlBytes", l.ControlBytes}, {"WriteBuffer", l.WriteBuffer}, {"StreamBuffer", l.StreamBuffer}, {"PartialBytes", l.PartialBytes},
-		{"HandshakeTimeout", int(l.HandshakeTimeout)}, {"IdleTimeout", int(l.IdleTimeout)}, {"WriteStall", int(l.WriteStall)},
-		{"InlineBudget", int(l.InlineBudget)}, {"PingInterval", int(l.PingInterval)}, {"PingIdleInterval", int(l.PingIdleInterval)},
-		{"KeepaliveInterval", int(l.KeepaliveInterval)}, {"KeepaliveTimeout", int(l.KeepaliveTimeout)},
+		{"MaxConnections", int64(l.MaxConnections)}, {"MaxMessage", int64(l.MaxMessage)}, {"HeaderListBytes", int64(l.HeaderListBytes)},
+		{"ControlBurst", int64(l.ControlBurst)}, {"ControlRate", int64(l.ControlRate)},
+		{"ControlBytes", int64(l.ControlBytes)}, {"WriteBuffer", int64(l.WriteBuffer)}, {"StreamBuffer", int64(l.StreamBuffer)}, {"PartialBytes", int64(l.PartialBytes)},
+		{"HandshakeTimeout", int64(l.HandshakeTimeout)}, {"IdleTimeout", int64(l.IdleTimeout)}, {"WriteStall", int64(l.WriteStall)},
+		{"InlineBudget", int64(l.InlineBudget)}, {"PingInterval", int64(l.PingInterval)}, {"PingIdleInterval", int64(l.PingIdleInterval)},
+		{"KeepaliveInterval", int64(l.KeepaliveInterval)}, {"KeepaliveTimeout", int64(l.KeepaliveTimeout)},
 	}
 	for _, f := range ints {
 		if f.v < 0 {

@@ -91,7 +91,7 @@ func parseRecord(b []byte, from int64) (r Record, size int, err error) {
 		return r, 0, errCut
 	}
 	length := binary.LittleEndian.Uint32(b[4:])
-	size = recordBytes + int(length&^tombstoneBit)
+	size = recordBytes + int(min(length&^tombstoneBit, math.MaxInt32-recordBytes)) // an int may have 32 bits
 	if len(b) < size {
 		return r, size, errCut
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -341,7 +342,7 @@ func (ws *watchStream) Offer(messages []byte, n int) bool {
 }
 
 // Push implements watch.Sink.
-func (ws *watchStream) Push(message []byte) { ws.rpc.Offer(message, 1, 1<<62) }
+func (ws *watchStream) Push(message []byte) { ws.rpc.Offer(message, 1, math.MaxInt>>1) }
 
 // Writable implements watch.Sink. There is room when half of the budget is free.
 func (ws *watchStream) Writable(ready func()) bool {
