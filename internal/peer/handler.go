@@ -361,7 +361,7 @@ func (p *patient) close() {
 	}
 }
 
-var errEnded = errors.New("peer: the sender was removed, or this member stops")
+var errEnded = errors.New("peer: the sender was added or removed meanwhile, or this member stops")
 
 func (p *patient) Read(b []byte) (int, error) {
 	p.mu.Lock()
