@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -19,7 +20,7 @@ const (
 )
 
 // Private returns a file system that makes directories and files for their owner alone.
-func Private(disk vfs.FS) vfs.FS { return privateFS{disk} }
+func Private(disk vfs.FS) vfs.FS { return privateFS{renamable(disk)} }
 
 // privateFS creates directories and files with access for their owner only, for any umask. The
 // storage engine requests wider permissions.
@@ -98,7 +99,7 @@ func (d *directory) restrict(path string, own bool) error {
 	}
 	defer f.Close()
 	info, err := f.Stat()
-	if err != nil || f.Fd() == vfs.InvalidFd { // in memory
+	if err != nil || f.Fd() == vfs.InvalidFd || runtime.GOOS == "windows" { // no modes
 		return wrap(err)
 	}
 	if info.Mode().Perm()&0o077 != 0 && (!own || chmod(f, privateDir) != nil) {
