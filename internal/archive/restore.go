@@ -22,7 +22,8 @@ import (
 type Moment struct {
 	Revision int64
 	Time     time.Time
-	// Now is the present time, or zero if it is unknown. An entry with a later time was applied while the member's clock was ahead.
+	// Now is the time at which the restore begins, or zero if it is unknown. An entry that is dated in the future was applied
+	// while the member's clock was ahead.
 	Now time.Time
 }
 
@@ -64,6 +65,8 @@ type Restored struct {
 	Unread string
 	// SetBack is true if the member's clock was set back, so that later states also match the requested time.
 	SetBack bool
+	// Ahead is true if the next entry is dated in the future. It may have been applied before the requested time.
+	Ahead bool
 	// BeforeSetBack is the revision at which the member's clock was set back, if the state ends before the clock had caught up.
 	// The changes after that revision may be later than the requested time. Otherwise it is 0.
 	BeforeSetBack int64
@@ -160,7 +163,7 @@ func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.St
 	}
 	if err == nil {
 		v := p.machine.View()
-		r = Restored{Revision: v.Keys.Revision, Index: v.Applied, Time: p.last, Unread: p.unread, SetBack: p.setBack}
+		r = Restored{Revision: v.Keys.Revision, Index: v.Applied, Time: p.last, Unread: p.unread, SetBack: p.setBack, Ahead: p.ahead}
 		if p.beforeSetBack < r.Revision {
 			r.BeforeSetBack = p.beforeSetBack
 		}

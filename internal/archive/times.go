@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"errors"
 	"math"
 	"time"
 )
@@ -11,6 +10,8 @@ const (
 	leastStep = time.Second
 	// baseDelay is how much later than the entries after it a base may be dated.
 	baseDelay = time.Minute
+	// mostSkew is how far in the future an entry may be dated, and still counts as correct.
+	mostSkew = time.Minute
 )
 
 // steppedBack reports whether the wall clock was set back between two readings.
@@ -28,13 +29,15 @@ type times struct {
 	horizon       uint64    // nextInTime opens no file that begins after this index
 	highest       time.Time // the highest time so far, without those of a clock that was ahead
 	corrected     uint64    // the first entry after the correction of a clock that was ahead
+	began         time.Time // when the replay began, by the clock of this process
+	ahead         bool      // see Restored
 	setBack       bool      // see Restored
 	beforeSetBack int64     // see Restored
 }
 
 // newTimes returns the state for a replay that begins with bases[0].
 func newTimes(bases []base, now time.Time) times {
-	t := times{known: bases[0].made, highest: bases[0].made.Add(-baseDelay), nextBase: math.MaxUint64, horizon: math.MaxUint64}
+	t := times{began: time.Now(), known: bases[0].made, highest: bases[0].made.Add(-baseDelay), nextBase: math.MaxUint64, horizon: math.MaxUint64}
 	// A start with a clock that is ahead makes a base, so its correction lies behind that base.
 	for i, b := range bases[1:] {
 		if i == 0 {
@@ -55,15 +58,15 @@ func (p *replay) checkTime(got record, late bool, s segment, later []segment) (d
 		return false, nil
 	}
 	if got.at.After(p.to.Time) {
-		next := p.nextInTime(index, s, later)
-		if next != 0 && !p.to.Now.IsZero() && got.at.After(p.to.Now) {
+		next, passed := p.nextInTime(index, s, later)
+		if next != 0 && !passed {
 			p.corrected = next
 			return false, nil
 		}
 		if late {
 			p.late = append([]segment{s}, later...)
 		}
-		p.setBack = next != 0
+		p.setBack, p.ahead = next != 0, p.isFuture(got.at)
 		return true, p.apply()
 	}
 	if !late {
@@ -79,34 +82,42 @@ func (p *replay) checkTime(got record, late bool, s segment, later []segment) (d
 	return false, err
 }
 
-// nextInTime returns an entry after index that is dated at or before the requested time, or 0. It reads all of s, but
-// only the first entry of each later file: the Writer begins a file when the clock is set back.
-func (p *replay) nextInTime(index uint64, s segment, later []segment) uint64 {
-	if r, err := openSegment(p.fs, p.fs.PathJoin(p.dir, s.name)); err == nil {
-		defer r.close() // the file was only read
-		for got, err := r.next(); err == nil; got, err = r.next() {
-			if got.entry.GetIndex() > index && !got.at.After(p.to.Time) {
-				return got.entry.GetIndex()
-			}
-		}
-	}
-	for _, s := range later {
-		if s.first > p.horizon {
+// isFuture reports whether the time of an entry is certainly wrong. The archive may grow during the replay. If the
+// present is before the base, the clock of this machine is the wrong one.
+func (p *replay) isFuture(at time.Time) bool {
+	return !p.to.Now.Before(p.base.made.Add(-mostSkew)) && at.After(p.to.Now.Add(time.Since(p.began)+mostSkew))
+}
+
+// nextInTime searches from the entry index on, which is in s. It returns the next entry that is dated at or before the requested
+// time, or 0. passed reports whether an entry before that one has a later time that is not in the future.
+//
+// The Writer begins a file when the clock is set back. So the first entry of a later file is enough, unless its time is wrong.
+func (p *replay) nextInTime(index uint64, s segment, later []segment) (next uint64, passed bool) {
+	for i, s := range append([]segment{s}, later...) {
+		if i > 0 && s.first > p.horizon {
 			break
 		}
 		r, err := openSegment(p.fs, p.fs.PathJoin(p.dir, s.name))
 		if err != nil {
-			return 0
+			break
 		}
-		got, err := r.next()
-		if errors.Join(err, r.close()) != nil || s.first <= index || got.at.After(p.to.Time) {
-			continue
+		for more := true; more && next == 0; {
+			got, err := r.next()
+			switch {
+			case err != nil:
+				more = false
+			case got.entry.GetIndex() < index, p.isFuture(got.at):
+			case got.at.After(p.to.Time):
+				passed, more = true, i == 0
+			case s.first <= p.nextBase || !got.at.Before(p.base.made): // otherwise the clock was behind, after the next base
+				next = got.entry.GetIndex()
+			}
 		}
-		if s.first <= p.nextBase || !got.at.Before(p.base.made) { // otherwise the clock was behind, long after the moment
-			return s.first
+		if _ = r.close(); next != 0 { // the file was only read
+			break
 		}
 	}
-	return 0
+	return next, passed
 }
 
 // unknownTimes returns nil unless run has stopped at a late entry. It applies the late entries to find

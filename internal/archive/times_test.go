@@ -24,9 +24,13 @@ func TestRestore_WithAWrongClock(t *testing.T) {
 		want    Restored
 	}{
 		"right":                      {[]step{{minute: 1}, {minute: 2}, {minute: 4}}, 3, 9, Restored{Revision: 3}},
-		"ahead of the restore":       {[]step{{minute: 1}, {minute: 12}}, 9, 9, Restored{Revision: 2}},
+		"ahead of the restore":       {[]step{{minute: 1}, {minute: 12}}, 9, 9, Restored{Revision: 2, Ahead: true}},
+		"within the skew":            {[]step{{minute: 1}, {minute: 10}}, 9, 9, Restored{Revision: 2}},
+		"restore behind":             {[]step{{minute: 1}, {minute: 5}, {minute: 1}}, 2, -day, Restored{Revision: 2, SetBack: true}},
+		"ahead, behind, corrected":   {[]step{{minute: 1}, {minute: day, base: true}, {minute: -day, restart: true}, {minute: 3}}, 9, 9, Restored{Revision: 5}},
+		"ahead, corrected, behind":   {[]step{{minute: 1}, {minute: day}, {minute: 3}, {minute: -day}}, 2, 9, Restored{Revision: 2, Ahead: true, SetBack: true}},
 		"ahead, corrected":           {[]step{{minute: 1}, {minute: day}, {minute: 3}, {minute: 5}}, 4, 9, Restored{Revision: 4}},
-		"ahead, corrected too late":  {[]step{{minute: 1}, {minute: day}, {minute: 3}}, 2, 9, Restored{Revision: 2}},
+		"ahead, corrected too late":  {[]step{{minute: 1}, {minute: day}, {minute: 3}}, 2, 9, Restored{Revision: 2, Ahead: true}},
 		"ahead twice":                {[]step{{minute: 1}, {minute: day}, {minute: 3}, {minute: day}, {minute: 5}}, 9, 9, Restored{Revision: 6}},
 		"ahead, with a base":         {[]step{{minute: 1}, {minute: day, base: true}, {minute: day}, {minute: 3}}, 9, 9, Restored{Revision: 5}},
 		"ahead, with two bases":      {[]step{{minute: 1}, {minute: day, base: true}, {minute: day + 1, base: true}, {minute: 3}}, 9, 9, Restored{Revision: 5}},

@@ -14,6 +14,7 @@ import (
 
 	"etcd.alt/internal/archive"
 	"etcd.alt/internal/backup"
+	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/store"
 )
 
@@ -54,7 +55,7 @@ func (t *tool) fromArchive(dir string, moment archive.Moment, scratch string) (p
 		return "", err
 	}
 	t.log.Info("reading the archive", zap.String("dir", dir), zap.Stringer("moment", moment))
-	got, err := archive.Restore(vfs.Default, dir, moment, filepath.Join(scratch, "store"), out)
+	got, err := archive.Restore(datadir.Private(vfs.Default), dir, moment, filepath.Join(scratch, "store"), out)
 	if err = errors.Join(err, out.Close()); err != nil {
 		return "", err
 	}
@@ -64,6 +65,9 @@ func (t *tool) fromArchive(dir string, moment archive.Moment, scratch string) (p
 	}
 	if got.SetBack {
 		t.log.Warn("the clock of the member was set back: later states have this time, too; restore them with --revision", zap.Stringer("time", moment))
+	}
+	if got.Ahead {
+		t.log.Warn("the restored state may lack changes: the next one is dated in the future; restore it with --revision, or with a later --time", zap.Int64("revision", got.Revision))
 	}
 	if got.BeforeSetBack > 0 {
 		t.log.Warn("the clock of the member was set back: the restored state may have later changes; omit them with --revision", zap.Int64("revision-before", got.BeforeSetBack))
