@@ -9,6 +9,7 @@ import (
 	iofs "io/fs"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -76,7 +77,7 @@ func FromUpstream(ctx context.Context, o Options) error {
 	if err != nil {
 		return fmt.Errorf("--data-dir %s has data of upstream's etcd, which cannot be converted; it is unchanged: %w", o.Path, err)
 	}
-	return c.locked(c.switchOver)
+	return c.locked(func() error { return c.switchOver(lock) })
 }
 
 type conversion struct{ Options }
@@ -437,13 +438,18 @@ func (c *conversion) openReceived(file **backup.File, index, snapshot uint64) (u
 }
 
 // switchOver moves the old data aside and puts the data of makingDir in its place. The data directory must be locked.
-func (c *conversion) switchOver() error {
+// database is the result of lockDatabase.
+func (c *conversion) switchOver(database io.Closer) error {
 	aside, err := c.aside()
 	if err == nil {
 		err = c.complete(aside)
 	}
 	if err != nil {
 		return errors.Join(err, c.FS.RemoveAll(c.path(makingDir)))
+	}
+	if runtime.GOOS == "windows" {
+		// Windows renames no directory with an open file. So the rename fails if another process opens the database now.
+		_ = database.Close() // the file was only read
 	}
 	if err := c.rename(c.path(memberDir), aside); errors.Is(err, syscall.EXDEV) || errors.Is(err, iofs.ErrPermission) {
 		// The lower layer of an overlay allows no rename of a directory. SMB allows none while the database is locked.

@@ -3,6 +3,7 @@ package convert
 import (
 	"context"
 	"errors"
+	"io"
 	iofs "io/fs"
 	"math/rand/v2"
 	"time"
@@ -64,7 +65,7 @@ func (c *conversion) toUpstream(target string) error {
 	if err := c.removeReserve(); err != nil {
 		return err
 	}
-	return c.switchOver()
+	return c.switchOver(io.NopCloser(nil)) // the data has no database of upstream
 }
 
 // removeReserve deletes the file that reserves disk space for a member of this program.

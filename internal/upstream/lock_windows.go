@@ -4,24 +4,25 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
+	"math"
+	"os"
 
 	"golang.org/x/sys/windows"
 )
 
-// Lock fails while a member of upstream's etcd has its database open for writing. It keeps no lock, because Windows cannot
-// rename a directory with an open file. For the same reason, a member that starts later makes the conversion fail.
+// Lock locks the database of a member of upstream's etcd. It fails while that member runs, because the member holds the
+// same lock: that of bbolt, on one byte far behind the end of the file.
 func Lock(path string) (io.Closer, error) {
-	var handle windows.Handle
-	name, err := windows.UTF16PtrFromString(path)
-	if err == nil {
-		handle, err = windows.CreateFile(name, windows.GENERIC_READ, windows.FILE_SHARE_READ, nil, windows.OPEN_EXISTING, windows.FILE_ATTRIBUTE_NORMAL, 0)
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
 	}
-	switch {
-	case errors.Is(err, windows.ERROR_SHARING_VIOLATION):
-		return nil, fmt.Errorf("%s is in use by another process: is upstream's etcd still running? %w", path, err)
+	at := &windows.Overlapped{Offset: math.MaxUint32, OffsetHigh: math.MaxUint32}
+	switch err := windows.LockFileEx(windows.Handle(f.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, at); {
+	case errors.Is(err, windows.ERROR_LOCK_VIOLATION):
+		return nil, errors.Join(fmt.Errorf("%s is in use by another process: is upstream's etcd still running? %w", path, err), f.Close())
 	case err != nil:
-		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), f.Close())
 	}
-	return io.NopCloser(nil), windows.CloseHandle(handle)
+	return f, nil
 }
