@@ -157,7 +157,7 @@ func (p *peers) openDatabase(to uint64, at *raftpb.SnapshotMetadata) (members []
 
 // snapshotSent reports the outcome of a snapshot to the replica.
 func (p *peers) snapshotSent(id uint64, ok bool) {
-	if ok { // the transport logs failures
+	if ok { // the transport logs a transfer that has failed
 		p.m.logger.Info("sent snapshot", hexID("peer-id", id))
 	}
 	p.m.replica.ReportSnapshot(id, ok)
