@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -38,11 +37,6 @@ const (
 // steady runs a mixed load against a member while one watch receives all changes. Once a minute it compacts the versions
 // that are older than a minute. Most figures have one value per minute.
 func (b *suite) steady(ctx context.Context) (results, error) {
-	if os.Getenv("GOGC") == "" {
-		// With clientGarbage, the pooled buffers of pages let the heap grow to gigabytes. The runtime then forces a
-		// collection every two minutes, and that collection delays the puts.
-		defer debug.SetGCPercent(debug.SetGCPercent(100))
-	}
 	servers, err := b.open(ctx, b.ours)
 	defer closeAll(servers)
 	if err != nil {
