@@ -37,6 +37,7 @@ func TestRestore_WithAWrongClock(t *testing.T) {
 		"ahead until a restart":      {[]step{{minute: 1}, {minute: day, base: true}, {minute: day}, {minute: 3, restart: true}}, 9, 9, Restored{Revision: 5}},
 		"ahead, long ago":            {[]step{{minute: 1}, {minute: day, base: true}, {minute: day}, {minute: 3}}, 9, 2 * day, Restored{Revision: 2, SetBack: true}},
 		"behind":                     {[]step{{minute: 1}, {minute: -day, restart: true}, {minute: -day}, {minute: 5}}, 2, 9, Restored{Revision: 4, BeforeSetBack: 2}},
+		"twice, after a restart":     {[]step{{minute: 1}, {minute: 5, base: true}, {minute: 2, restart: true}}, 3, 9, Restored{Revision: 2, SetBack: true}},
 		"behind, corrected":          {[]step{{minute: 1}, {minute: -day}, {minute: 5}}, 6, 9, Restored{Revision: 4}},
 		"behind after the next base": {[]step{{minute: 1}, {minute: 5, base: true}, {minute: -day}}, 2, 9, Restored{Revision: 2}},
 	} {

@@ -58,9 +58,11 @@ func TestOutgoing_DropsCopiesOfAnUnwrittenAppend(t *testing.T) {
 		"original written": {func(*raftpb.Message) {}, true, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			out := newOutgoing(a.link(2), streamMsgApp, nil)
+			l := newLink(a.link(2).t, 2, nil, false)
+			out := newOutgoing(l, streamMsgApp, nil)
 			out.conn = io.Discard
-			require.True(t, out.send(first()))
+			require.True(t, l.attach(streamMsgApp, out))
+			require.True(t, l.send(first()))
 			if c.written {
 				items, _ := out.queue.take(nil)
 				_, err := out.write(items)
@@ -68,7 +70,7 @@ func TestOutgoing_DropsCopiesOfAnUnwrittenAppend(t *testing.T) {
 			}
 			second := first()
 			c.change(second)
-			require.True(t, out.send(second))
+			require.True(t, l.send(second))
 			items, _ := out.queue.take(nil)
 			require.Len(t, items, c.queued)
 		})
