@@ -158,7 +158,7 @@ var sights = []struct {
 	{"membership change", func(t *Tally) int { return t.Changes }, false},
 	{"member that stopped by itself", func(t *Tally) int { return t.Stopped }, false},
 	{"snapshot install interrupted by a power cut", func(t *Tally) int { return t.Interrupted }, false},
-	{"restart to install a snapshot", func(t *Tally) int { return t.Restarts }, false},
+	{"restart to install a snapshot", func(t *Tally) int { return t.Restarts }, true},
 	{"lease that expired", func(t *Tally) int { return t.Ended }, false},
 	{"renewal of a lease", func(t *Tally) int { return t.Renewals }, false},
 	{"watcher that got an event", func(t *Tally) int { return t.Watch.Events }, false},
