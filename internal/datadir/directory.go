@@ -56,7 +56,7 @@ type directory struct {
 // openDirectory creates the directory if necessary, locks it, and moves the files of earlier
 // releases to their present places.
 func openDirectory(o *Options) (*directory, error) {
-	disk, path, log := privateFS{renamable(o.FS)}, o.Path, o.Log
+	disk, path, log := Private(o.FS), o.Path, o.Log
 	d := &directory{fs: disk, path: path, home: disk.PathJoin(path, homeDir), log: LogPath(disk, path, log), inside: log == ""}
 	if err := disk.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("--data-dir: %w", err)

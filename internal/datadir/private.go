@@ -19,7 +19,8 @@ const (
 	privateFile = 0o600
 )
 
-// Private returns a file system that makes directories and files for their owner alone.
+// Private returns a file system that makes directories and files for their owner alone. Its open files can be
+// renamed and deleted, also on Windows.
 func Private(disk vfs.FS) vfs.FS { return privateFS{renamable(disk)} }
 
 // privateFS creates directories and files with access for their owner only, for any umask. The

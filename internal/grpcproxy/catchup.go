@@ -3,7 +3,6 @@ package grpcproxy
 import (
 	"context"
 	"errors"
-	"math"
 	"time"
 
 	"google.golang.org/grpc"
@@ -242,7 +241,7 @@ func (g *group) takeLocked(w *watcher, r *response) bool {
 	default:
 		room := budget
 		if w.open {
-			room = math.MaxInt >> 1
+			room = unlimited
 		}
 		if !g.offerLocked(w.stream, w.id, r.body(), room) {
 			return false

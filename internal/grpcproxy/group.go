@@ -191,10 +191,13 @@ func (g *group) headerLocked() header {
 	return h
 }
 
+// unlimited is a room that no backlog reaches. Adding a size to it does not overflow.
+const unlimited = math.MaxInt >> 1
+
 // pushLocked sends a response regardless of the stream's backlog. It is for answers and cancellations: the
 // client's requests bound their number.
 func (g *group) pushLocked(cs *clientStream, id int64, r *response) {
-	g.offerLocked(cs, id, r.body(), math.MaxInt>>1)
+	g.offerLocked(cs, id, r.body(), unlimited)
 }
 
 // notifyLocked sends a periodic progress notification. If the stream has no room, the notification is skipped.

@@ -3,7 +3,6 @@ package grpcproxy
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -373,7 +372,7 @@ func (g *group) handOutLocked(sh *shared, r *response) {
 		}
 		room := budget
 		if w.open { // the client has earlier fragments, so it must get the rest
-			room = math.MaxInt >> 1
+			room = unlimited
 		}
 		if !g.offerLocked(w.stream, w.id, own, room) {
 			lagging = append(lagging, w)
