@@ -2,7 +2,9 @@ package ctl
 
 import (
 	"bytes"
+	"errors"
 	"io"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,9 +18,13 @@ import (
 // Each attempt had the same timeout, so the command waited for ever.
 func TestReach_OutlastsALoginThatIsSlowerThanTheDialTimeout(t *testing.T) {
 	l := listen(t)
+	var logins atomic.Int32
 	fakeMember(t, func(method string) (proto.Message, error) {
 		if method == "Authenticate" {
-			time.Sleep(150 * time.Millisecond)
+			if logins.Add(1) > 20 {
+				return nil, errors.New("the timeout does not grow")
+			}
+			time.Sleep(150 * time.Millisecond) // the slow login; the test does not wait for anything here
 			return nil, errs.AuthFailed
 		}
 		return &etcdserverpb.StatusResponse{Header: header(1)}, nil
