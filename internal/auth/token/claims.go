@@ -14,8 +14,8 @@ const (
 	longest = 8 << 10
 	// shortest is the length of a token with three parts of one byte each, in base64.
 	shortest = 8
-	// mostAhead is how many seconds before its claim "iat" a token of this program is valid. Without that limit, a login at
-	// a member whose clock is years ahead would stay valid for years.
+	// mostAhead is how many seconds before its claim "iat" a token of this program is valid. Without that limit, a token
+	// would stay valid for years if the clock of its issuer was years ahead.
 	mostAhead = 24 * 60 * 60
 )
 
