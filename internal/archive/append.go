@@ -3,6 +3,7 @@ package archive
 import (
 	"errors"
 	"io"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -51,7 +52,7 @@ func (w *Writer) appendRun(records []record) error {
 	}
 	if records = records[w.next-first:]; steppedBack(w.newestAt, records[0].at) {
 		w.o.Logger.Warn("the clock was set back; a restore from the archive by time may be ambiguous", zap.Time("from-time", w.newestAt), zap.Time("to-time", records[0].at))
-		w.newestAt = records[0].at
+		w.setBack, w.newestAt = w.newestAt.UTC(), records[0].at
 		w.endSegment() // see nextInTime
 	}
 	for len(records) > 0 {
@@ -79,7 +80,7 @@ func (w *Writer) write(records []record) (n int, err error) {
 		n = fitting(records, segmentBytes)
 	}
 	if w.segment == nil {
-		h := header{Settings: w.o.Settings, AfterGap: w.afterGap}
+		h := header{Settings: w.o.Settings, AfterGap: w.afterGap, SetBackFrom: w.setBack}
 		if w.next <= w.lateTo {
 			h.LateTo = w.lateTo
 		}
@@ -153,7 +154,7 @@ func (w *Writer) beginSegment(h header, records []record) error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	w.segment, w.written, w.afterGap = f, bytes, false
+	w.segment, w.written, w.afterGap, w.setBack = f, bytes, false, time.Time{}
 	w.since += int64(bytes - len(line))
 	return nil
 }

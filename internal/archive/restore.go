@@ -65,6 +65,8 @@ type Restored struct {
 	Unread string
 	// SetBack is true if the member's clock was set back, so that later states also match the requested time.
 	SetBack bool
+	// Repeated is true if the member's clock was set back, so that earlier states also match the requested time.
+	Repeated bool
 	// Ahead is true if the next entry is dated in the future. It may have been applied before the requested time.
 	Ahead bool
 	// BeforeSetBack is the revision at which the member's clock was set back, if the state ends before the clock had caught up.
@@ -167,7 +169,7 @@ func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.St
 		if p.beforeSetBack < r.Revision {
 			r.BeforeSetBack = p.beforeSetBack
 		}
-		r.Unknown = p.unknownTimes()
+		r.Repeated, r.Unknown = p.repeated(segments), p.unknownTimes()
 	}
 	if err = store.Join(err, s.Close()); err != nil {
 		return Restored{}, err

@@ -187,7 +187,9 @@ func (w *Writer) inspect() (*inspected, error) {
 		}
 		if a.tail == nil {
 			a.tail, err = r.tail()
-			a.header = header{r.Settings, r.AfterGap && oldest(a.tail) == s.first, r.LateTo}
+			if a.header = r.header; oldest(a.tail) != s.first {
+				a.header = header{Settings: r.Settings, LateTo: r.LateTo} // the other fields describe the first entry
+			}
 			if err == nil && r.unread > batchBytes {
 				a.damaged = true
 				w.o.Logger.Warn("the end of a file of the archive is damaged or incomplete", zap.String("path", r.path), zap.Int64("unreadable-bytes", r.unread))

@@ -44,6 +44,8 @@ type header struct {
 	// LateTo is the index of the last late entry, or 0. A late entry was in the member's log at startup, so
 	// it may have been applied before the restart. Its recorded time is only an upper bound.
 	LateTo uint64 `json:"late-to,omitempty"`
+	// SetBackFrom is the time of the entry before the first one, if the clock was set back between them. Otherwise it is zero.
+	SetBackFrom time.Time `json:"set-back-from,omitzero"`
 }
 
 func (h header) line() ([]byte, error) {

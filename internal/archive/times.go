@@ -120,6 +120,25 @@ func (p *replay) nextInTime(index uint64, s segment, later []segment) (next uint
 	return next, passed
 }
 
+// repeated reports whether the base has an entry that is dated after the requested time, and not in the future.
+// Such a base was made after the clock was set back.
+func (p *replay) repeated(segments []segment) bool {
+	for _, s := range segments {
+		if p.to.Revision > 0 || s.first > p.base.index+1 {
+			break
+		}
+		r, err := openSegment(p.fs, p.fs.PathJoin(p.dir, s.name))
+		if err != nil {
+			continue // the restore does not need this file
+		}
+		_ = r.close() // the file was only read
+		if r.SetBackFrom.After(p.to.Time) && !p.isFuture(r.SetBackFrom) {
+			return true
+		}
+	}
+	return false
+}
+
 // unknownTimes returns nil unless run has stopped at a late entry. It applies the late entries to find
 // their revisions, so the store no longer has the state of the moment afterwards.
 func (p *replay) unknownTimes() *UnknownTimes {

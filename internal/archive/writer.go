@@ -87,6 +87,7 @@ type Writer struct {
 	next     uint64        // the index of the next entry to write; 0 before resume
 	newest   *raftpb.Entry // the last entry in the archive; nil if it is unknown
 	newestAt time.Time     // the time of that entry
+	setBack  time.Time     // header.SetBackFrom of the next file
 	pruned   time.Time     // when makeRoom last pruned
 	segment  vfs.File
 	buffer   []byte // reused by encode

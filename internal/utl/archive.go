@@ -66,6 +66,9 @@ func (t *tool) fromArchive(dir string, moment archive.Moment, scratch string) (p
 	if got.SetBack {
 		t.log.Warn("the clock of the member was set back: later states have this time, too; restore them with --revision", zap.Stringer("time", moment))
 	}
+	if got.Repeated {
+		t.log.Warn("the clock of the member was set back: earlier states have this time, too; restore them with --revision", zap.Stringer("time", moment))
+	}
 	if got.Ahead {
 		t.log.Warn("the restored state may lack changes: the next one is dated in the future; restore it with --revision, or with a later --time", zap.Int64("revision", got.Revision))
 	}
