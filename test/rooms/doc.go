@@ -1,3 +1,3 @@
-// Package rooms checks the imports between packages against the table in docs/architecture.md, and
-// checks that certain packages read no clock.
+// Package rooms checks the imports between packages against the table in docs/architecture.md. It also
+// checks that certain packages read no clock, and that the programs have no type errors on other platforms.
 package rooms

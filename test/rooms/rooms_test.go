@@ -64,11 +64,16 @@ type pkg struct {
 	Dir        string
 	GoFiles    []string
 	Imports    []string
+	ImportMap  map[string]string // of packages that the standard library vendors
 }
 
-func packages(t *testing.T) []pkg {
+func packages(t *testing.T) []pkg { return list(t, nil, "etcd.alt/...") }
+
+// list returns the packages that "go list" prints, with additional variables in its environment.
+func list(t *testing.T, env []string, args ...string) []pkg {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,GoFiles,Imports", "etcd.alt/...")
+	cmd := exec.Command("go", append([]string{"list", "-json=ImportPath,Dir,GoFiles,Imports,ImportMap"}, args...)...)
+	cmd.Env = append(cmd.Environ(), env...)
 	out, err := cmd.Output()
 	require.NoError(t, err)
 	var all []pkg
