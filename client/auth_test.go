@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
@@ -130,7 +132,8 @@ func watching(t *testing.T, times int64, end func(c *received, id int64) error) 
 // An expired token does not end a watch, in whatever form the server refuses it.
 func TestAWatchWithATokenThatIsRefused(t *testing.T) {
 	for name, end := range map[string]func(c *received, id int64) error{
-		"the stream": func(*received, int64) error { return answer(codes.Unauthenticated, "etcdserver: invalid auth token") },
+		"the stream":                          func(*received, int64) error { return answer(codes.Unauthenticated, "etcdserver: invalid auth token") },
+		"the stream, behind upstream's proxy": func(*received, int64) error { return answer(codes.Unknown, "etcdserver: invalid auth token") },
 		"a reason": func(c *received, id int64) error {
 			err := c.stream.SendMsg(&etcdserverpb.WatchResponse{WatchId: -1, Created: true, Canceled: true, CancelReason: "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"})
 			<-c.ctx.Done()
@@ -183,6 +186,51 @@ func TestWatch_EndsIfLoginsDoNotHelp(t *testing.T) {
 		require.Equal(t, tc.most, ended.Load())
 	}
 	require.Equal(t, "rpc error: code = Unknown", reasonError("rpc error: code = Unknown").Error())
+}
+
+func TestWatch_SurvivesTheRefusalOfAnotherOne(t *testing.T) {
+	for name, tc := range map[string]struct {
+		config Config
+		want   error
+	}{
+		"a changed password": {Config{Username: "u", Password: "p"}, errs.AuthFailed},
+		"an expired token":   {Config{Token: "t"}, errs.InvalidAuthToken},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := startFake(t, func(c *received) error {
+				switch {
+				case c.method == methodAuthenticate.path && c.nth == 1:
+					return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "t"})
+				case c.method == methodAuthenticate.path:
+					return answer(errs.AuthFailed.Code(), errs.AuthFailed.Error())
+				case c.nth > 1:
+					return answer(errs.InvalidAuthToken.Code(), errs.InvalidAuthToken.Error())
+				}
+				c.request(&etcdserverpb.WatchRequest{})
+				must(c.stream.SendMsg(&etcdserverpb.WatchResponse{Created: true}))
+				c.request(&etcdserverpb.WatchRequest{})
+				must(c.stream.SendMsg(&etcdserverpb.WatchResponse{WatchId: -1, Created: true, Canceled: true, CancelReason: errs.InvalidAuthToken.Error()}))
+				must(c.stream.SendMsg(&etcdserverpb.WatchResponse{Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{ModRevision: 7}}}}))
+				<-c.ctx.Done()
+				return nil
+			})
+			tc.config.Endpoints = []string{f.address}
+			c := connectTo(t, tc.config)
+			open := c.Watch(within(t, time.Minute), "a")
+			refused := <-c.Watch(within(t, time.Minute), "b")
+			require.ErrorIs(t, refused.Err(), tc.want)
+			res := <-open
+			require.NoError(t, res.Err())
+			require.Len(t, res.Events, 1)
+		})
+	}
+}
+
+func TestWatch_LogsWhyItWaitsForAMember(t *testing.T) {
+	core, logs := observer.New(zap.WarnLevel)
+	c := connectTo(t, Config{Endpoints: []string{nowhere()}, DialTimeout: 50 * time.Millisecond, Logger: zap.New(core)})
+	c.Watch(within(t, time.Minute), "k")
+	require.Eventually(t, func() bool { return logs.FilterMessage("waiting for a member to answer").Len() == 1 }, time.Minute, time.Millisecond)
 }
 
 // A member refuses logins while too many others wait, for example after new keys for tokens. The

@@ -64,8 +64,8 @@ type Config struct {
 
 	// DialOptions are further options for grpc-go.
 	DialOptions []grpc.DialOption
-	// Logger receives a warning for each retry of a call, and a debug entry for each attempt. The default is no
-	// log.
+	// Logger receives a warning for each retry of a call, and a debug entry for each attempt. It also receives a warning if watches or
+	// keep-alives have waited DialTimeout for a connection. The default is no log.
 	Logger *zap.Logger
 }
 

@@ -47,6 +47,10 @@ func translate(ctx context.Context, err error) error {
 		return &answered{row}
 	}
 	switch s.Code() {
+	case codes.Unknown:
+		if row, ok := errs.FindText(s.Message()); ok {
+			return &answered{row}
+		}
 	case codes.DeadlineExceeded:
 		return &ended{context.DeadlineExceeded, s.Message()}
 	case codes.Canceled:

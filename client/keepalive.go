@@ -172,6 +172,7 @@ func (k *keeper) routineKeep(c *Client) {
 			if err == nil {
 				continue
 			}
+			c.logger.Warn("failed to log in; leases are not renewed", zap.String("user", c.auth.user), zap.Error(err))
 		case errors.Is(err, errs.PermissionDenied):
 			k.meanwhile(func() { k.expel(c) })
 		}
@@ -438,7 +439,7 @@ func (c *Client) openKeepAlive(ctx context.Context, token string, asked *members
 	// The set of connected members may change between two attempts, so allow extra ones.
 	for left := 2 * (c.members.count() - 1); ; left-- {
 		attempt, cancel := context.WithCancel(ctx)
-		stream, err := c.conn.NewStream(attempt, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, methodLeaseKeepAlive.path)
+		stream, err := c.openStream(attempt, methodLeaseKeepAlive)
 		if err != nil {
 			cancel()
 			return nil, translate(ctx, err)

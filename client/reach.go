@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
@@ -30,15 +31,34 @@ func (c *Client) Reach(ctx context.Context) error {
 		if c.conn.WaitForStateChange(timed, state) {
 			continue
 		}
-		text := "no connection to " + strings.Join(c.Endpoints(), ", ")
-		if reason := c.refusal(); reason != "" {
-			text += ": " + reason
-		}
+		text := c.unreachable()
 		if err := ctx.Err(); err != nil {
 			return &ended{err, text}
 		}
 		return fmt.Errorf("client: within %v %s", c.config.DialTimeout, text)
 	}
+}
+
+// openStream opens a bidirectional stream, and blocks until there is a connection for it. Such a stream has no deadline that
+// would report the reason, so a wait beyond DialTimeout is logged.
+func (c *Client) openStream(ctx context.Context, m method) (grpc.ClientStream, error) {
+	defer time.AfterFunc(c.config.DialTimeout, func() {
+		c.tasks.Go(func() {
+			if c.conn.GetState() != connectivity.Ready {
+				c.logger.Warn("waiting for a member to answer", zap.String("method", m.path), zap.String("error", c.unreachable()))
+			}
+		})
+	}).Stop()
+	return c.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, m.path)
+}
+
+// unreachable returns a text with the endpoints, and the reason why there is no connection to them.
+func (c *Client) unreachable() string {
+	text := "no connection to " + strings.Join(c.Endpoints(), ", ")
+	if reason := c.refusal(); reason != "" {
+		text += ": " + reason
+	}
+	return text
 }
 
 // refusalPatience is the time that gRPC gets to report the reason of a failed connection.

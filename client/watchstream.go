@@ -238,7 +238,7 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 	if s.c.members.count() > 1 && !leaderless && !leaderRequired(ctx) {
 		ctx = WithRequireLeader(ctx)
 	}
-	stream, err := s.c.conn.NewStream(outgoing(ctx, token), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, methodWatch.path)
+	stream, err := s.c.openStream(outgoing(ctx, token), methodWatch)
 	if err != nil {
 		return false, false, translate(ctx, err)
 	}
@@ -261,6 +261,9 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 		var res *etcdserverpb.WatchResponse
 		if res, err = receive[etcdserverpb.WatchResponse](ctx, stream); err == nil {
 			err = s.take(res)
+		}
+		if refused, ok := err.(*refusedCreate); ok {
+			err = s.renewOrEnd(token, refused)
 		}
 	}
 	cancel()
@@ -384,5 +387,29 @@ func (s *watchStream) take(res *etcdserverpb.WatchResponse) error {
 	before := w.next
 	err := w.takeLocked(res)
 	s.moved = s.moved || w.next != before
+	if err != nil && res.Created && len(s.byID) > 0 {
+		return &refusedCreate{err, w}
+	}
 	return err
+}
+
+// refusedCreate is the error of a new watch for which the member has refused the token, on a stream with open watches.
+type refusedCreate struct {
+	error
+	watch *watcher
+}
+
+// renewOrEnd returns the error of the refusal if the gRPC stream should be reopened with a new token. If there can be none, it ends only the
+// refused watch and returns nil. The open watches need no valid token until their stream breaks.
+func (s *watchStream) renewOrEnd(token string, refused *refusedCreate) error {
+	err := refused.error
+	if s.c.auth.renewable() {
+		if err = s.c.logIn(s.ctx, token); err == nil || s.mayContinue(err) {
+			return refused.error
+		}
+	}
+	s.c.watches.mu.Lock()
+	defer s.c.watches.mu.Unlock()
+	refused.watch.endLocked(lastResponse(err))
+	return nil
 }

@@ -13,6 +13,16 @@ func Find(code codes.Code, text string) (*Error, bool) {
 	return nil, false
 }
 
+// FindText is like Find for an answer that has lost its code. The gRPC proxy of upstream's etcd passes errors on with the code Unknown.
+func FindText(text string) (*Error, bool) {
+	for _, row := range table {
+		if row.text == text {
+			return row, true
+		}
+	}
+	return nil, false
+}
+
 // table has every Error of errs.go.
 var table = [...]*Error{
 	EmptyKey,

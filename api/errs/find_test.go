@@ -20,6 +20,8 @@ func TestEveryRowIsFound(t *testing.T) {
 		found, ok := Find(row.Code(), row.Error())
 		require.True(t, ok)
 		require.Same(t, row, found, "two rows have one code and text")
+		found, _ = FindText(row.Error())
+		require.Same(t, row, found, "two rows have one text")
 	}
 	for _, m := range rows {
 		require.Equal(t, m[1], m[2], "a row is named as its variable")
