@@ -99,8 +99,16 @@ func (f *Files) loadPair(m *material) error {
 		return err
 	}
 	pair, err := tls.X509KeyPair(cert.content, key.content)
+	if err != nil && bytes.Contains(key.content, []byte("ENCRYPTED")) { // in the type of PKCS #8, or in the header Proc-Type
+		return fmt.Errorf("%s %s: it is encrypted; write the key without a passphrase: openssl pkey -in FILE -out NEW", f.KeyName, f.Key)
+	}
 	if err != nil {
 		return fmt.Errorf("%s %s and %s %s: %w", f.CertName, f.Cert, f.KeyName, f.Key, err)
+	}
+	if pair.Leaf == nil { // with GODEBUG=x509keypairleaf=0
+		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
+			return fmt.Errorf("%s %s: %w", f.CertName, f.Cert, err)
+		}
 	}
 	m.pair, m.certFile, m.keyFile = &pair, cert, key
 	return nil

@@ -20,6 +20,9 @@ type loaded struct {
 	generation int // changes with good
 }
 
+// expiries has a flag for each file that can expire.
+type expiries struct{ cert, crl bool }
+
 // follower has the last valid contents of the files.
 type follower struct {
 	files  Files
@@ -36,7 +39,7 @@ type follower struct {
 		settled   bool      // a later change will have a later modification time
 		readAt    time.Time // the time of the last reading
 		complaint string
-		warned    bool // the expiry of the CRL was logged in this generation
+		warned    expiries // those that were logged in this generation
 	}
 }
 
@@ -66,11 +69,16 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 	return f, nil
 }
 
-// warnStale logs a warning if a CRL is past its NextUpdate, once per generation. The CRL remains
+// warnStale logs a warning if the certificate has expired or a CRL is past its NextUpdate, once per generation. Both remain
 // in use. The caller holds the lock, unless the follower is not shared yet.
 func (f *follower) warnStale(now time.Time) {
-	if due := f.mu.good.crl.due(); !f.mu.warned && !due.IsZero() && due.Before(now) {
-		f.mu.warned = true
+	if pair := f.mu.good.pair; !f.mu.warned.cert && pair != nil && pair.Leaf.NotAfter.Before(now) {
+		f.mu.warned.cert = true
+		f.logger.Warn("the certificate has expired and is still in use", zap.String("setting", f.files.CertName),
+			zap.String("file", f.files.Cert), zap.Time("not-after", pair.Leaf.NotAfter))
+	}
+	if due := f.mu.good.crl.due(); !f.mu.warned.crl && !due.IsZero() && due.Before(now) {
+		f.mu.warned.crl = true
 		f.logger.Warn("the CRL has expired and is still in use", zap.String("setting", f.files.CRLName),
 			zap.String("file", f.files.CRL), zap.Time("next-update", due))
 	}
@@ -144,7 +152,7 @@ func (f *follower) check() {
 	f.mu.seen, f.mu.settled, f.mu.readAt = seen, err == nil && !seen.fresh(now), now
 	reloaded := !m.same(f.mu.good)
 	if reloaded {
-		f.mu.good, f.mu.warned = m, false
+		f.mu.good, f.mu.warned = m, expiries{}
 		f.mu.generation++
 		f.logger.Info("reloaded TLS files", zap.Strings("files", f.files.paths()))
 	}

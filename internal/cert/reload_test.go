@@ -98,7 +98,7 @@ func TestReload_DoesNotOpenAPipe(t *testing.T) {
 func TestCRL_WarnsWhenItExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca := newAuthority(t, "ca")
-		files := ca.issue("server")
+		files := ca.issueAs("server", func(c *x509.Certificate) { c.NotAfter = time.Now().AddDate(1, 0, 0) })
 		files.CRL = ca.revoke(1)
 		core, logs := observer.New(zap.WarnLevel)
 		f, err := follow(files, nil, zap.New(core))
@@ -114,6 +114,33 @@ func TestCRL_WarnsWhenItExpires(t *testing.T) {
 			require.NoError(t, os.Rename(ca.path("new"), files.CRL))
 		}
 	})
+}
+
+func TestCertificate_WarnsWhenItExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca := newAuthority(t, "ca")
+		core, logs := observer.New(zap.WarnLevel)
+		f, err := follow(ca.issue("server"), nil, zap.New(core))
+		require.NoError(t, err)
+		for round := range 2 {
+			f.now()
+			require.Equal(t, round, logs.Len())
+			time.Sleep(2 * time.Hour)
+			f.now()
+			f.now()
+			require.Equal(t, round+1, logs.FilterMessage("the certificate has expired and is still in use").Len())
+			ca.issue("server")
+			time.Sleep(rereadAfter)
+		}
+	})
+}
+
+func TestKey_IsRefusedIfItIsEncrypted(t *testing.T) {
+	ca := newAuthority(t, "ca")
+	files := ca.issue("server")
+	ca.write("server.key", "ENCRYPTED PRIVATE KEY", []byte("x"))
+	_, err := follow(files, nil, nil)
+	require.ErrorContains(t, err, "--key-file "+files.Key+": it is encrypted")
 }
 
 func TestReload_ADamagedFileHoldsBackNoRevocation(t *testing.T) {

@@ -281,7 +281,9 @@ const maxFile = 1 << 20
 
 func readFile(path string) ([]byte, error) {
 	// A pipe could block, and cannot be read again.
-	if info, err := os.Stat(path); err != nil {
+	if info, err := os.Stat(path); err != nil && strings.Contains(path, "://") {
+		return nil, errors.New("URLs are not supported; download it to a file")
+	} else if err != nil {
 		return nil, err
 	} else if !info.Mode().IsRegular() {
 		return nil, errors.New("it is not a regular file")

@@ -464,6 +464,7 @@ func TestKeysThatCannotBeUsed(t *testing.T) {
 		"sign-method=RS256,priv-key=" + ssh:                                                                  "priv-key " + ssh + ": it has the format of OpenSSH",
 		"sign-method=HS256,other-secret=" + empty + ",priv-key=" + large:                                     "priv-key " + large + ": it is larger than 1 MiB",
 		"sign-method=HS256,other-secret=" + empty + ",priv-key=" + private:                                   "other-secret " + empty + ": it is empty",
+		"jwks=https://localhost/keys":                                                                        "URLs are not supported",
 		"sign-method=RS256,priv-key=" + locked:                                                               "priv-key " + locked + ": it is encrypted",
 		"sign-method=RS256,priv-key=" + public:                                                               "priv-key " + public + ": it holds a PUBLIC KEY, not a private key",
 		"sign-method=RS256,pub-key=" + private:                                                               "pub-key " + private + ": it holds a PRIVATE KEY, not a public key",
