@@ -3,7 +3,6 @@ package ctl
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -60,7 +59,7 @@ func usesTLS(endpoint string, c client.Config) bool {
 	case "http", "unix":
 		return false
 	}
-	return c.TLS != nil
+	return c.GetTLS != nil
 }
 
 func newClient(ctx context.Context, c client.Config) (*client.Client, error) {
@@ -133,7 +132,7 @@ func (t *tool) config(endpoints []string) (client.Config, error) {
 		return c, err
 	}
 	var err error
-	if c.TLS, err = t.tls(c.Endpoints); err != nil {
+	if c.GetTLS, err = t.tls(c.Endpoints); err != nil {
 		return c, &failure{exitArguments, err}
 	}
 	if c.Username, c.Password, err = t.credentials(); err != nil {
@@ -166,8 +165,8 @@ func (t *tool) endpoints(ctx context.Context) ([]string, error) {
 	return all, nil
 }
 
-// tls returns the TLS settings, nil if TLS is not used.
-func (t *tool) tls(endpoints []string) (*tls.Config, error) {
+// tls returns a function for client.Config.GetTLS, or nil if TLS is not used. A command may run longer than its certificate is valid.
+func (t *tool) tls(endpoints []string) (func() *tls.Config, error) {
 	g := &t.global
 	if (g.cert == "") != (g.key == "") {
 		return nil, errors.New("--cert and --key must be given together")
@@ -179,42 +178,19 @@ func (t *tool) tls(endpoints []string) (*tls.Config, error) {
 	if !wanted {
 		return nil, nil
 	}
-	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: g.insecureSkipVerify}
-	if g.discoverySRV != "" {
-		// SRV records can be forged, so the certificate must name the discovery domain.
-		c.ServerName = g.discoverySRV
-	}
-	if g.cacert != "" {
-		text, err := os.ReadFile(g.cacert)
-		if err != nil {
-			return nil, fmt.Errorf("--cacert: %w", err)
-		}
-		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(cert.WithoutBOM(text)) {
-			return nil, fmt.Errorf("--cacert: %s: no certificates in it", g.cacert)
-		}
-	}
-	if g.cert != "" {
-		pair, err := loadKeyPair(g.cert, g.key)
-		if err != nil {
-			return nil, fmt.Errorf("--cert, --key: %w", err)
-		}
-		c.Certificates = []tls.Certificate{pair}
-	}
-	return c, nil
-}
-
-// loadKeyPair is tls.LoadX509KeyPair for files that may have a byte order mark.
-func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	chain, err := os.ReadFile(certFile)
+	files, err := cert.NewClient(cert.ClientOptions{
+		Files:      cert.Files{Cert: g.cert, CertName: "--cert", Key: g.key, KeyName: "--key", CA: g.cacert, CAName: "--cacert"},
+		SkipVerify: g.insecureSkipVerify,
+		Logger:     t.log,
+	})
 	if err != nil {
-		return tls.Certificate{}, err
+		return nil, err
 	}
-	key, err := os.ReadFile(keyFile)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	return tls.X509KeyPair(cert.WithoutBOM(chain), cert.WithoutBOM(key))
+	return func() *tls.Config {
+		c := files.Config()
+		c.ServerName = g.discoverySRV // SRV records can be forged, so the certificate must name the discovery domain
+		return c
+	}, nil
 }
 
 // credentials returns the user and the password. It asks for the password if it is missing.

@@ -31,7 +31,10 @@ func (t *tool) scraper(endpoint string) (*scraper, error) {
 		return nil, &failure{exitArguments, err}
 	}
 	dialer := dial.Dialer{Timeout: t.global.dialTimeout}
-	transport := &http.Transport{TLSClientConfig: config}
+	transport := &http.Transport{}
+	if config != nil {
+		transport.TLSClientConfig = config()
+	}
 	transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.DialTCP(ctx, address) }
 	url := endpoint
 	switch scheme, path, ok := strings.Cut(endpoint, "://"); {
