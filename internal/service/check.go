@@ -180,3 +180,13 @@ func plainReads(r *etcdserverpb.TxnRequest) (readOnly, serializable bool) {
 	}
 	return true, serializable
 }
+
+// highestRevision returns the highest revision at which a range in either branch reads, or 0.
+func highestRevision(r *etcdserverpb.TxnRequest) (revision int64) {
+	for _, branch := range [][]*etcdserverpb.RequestOp{r.Success, r.Failure} {
+		for _, op := range branch {
+			revision = max(revision, op.GetRequestRange().GetRevision())
+		}
+	}
+	return revision
+}

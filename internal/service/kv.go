@@ -229,11 +229,14 @@ func (s *Service) beginTxn(c *rpc.Call, payload []byte) {
 	}
 	c.Keep()
 	read := func() { s.workers.do(c, func() { s.answerTxn(c, kept, false) }) }
-	if serializable {
+	switch {
+	case !serializable:
+		s.linearizable(c, read, func(err error) { s.counts.readTxn(c, 0, err) })
+	case s.mayLack(highestRevision(kept)):
+		s.tryBarrier(c, read)
+	default:
 		read()
-		return
 	}
-	s.linearizable(c, read, func(err error) { s.counts.readTxn(c, 0, err) })
 }
 
 // beginWrites does the same as beginPut for a transaction; payload has the encoded request. It keeps neither r nor payload.

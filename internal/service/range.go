@@ -33,6 +33,11 @@ func (s *Service) rangeKeys(c *rpc.Call) {
 		})
 		return
 	}
+	if s.mayLack(r.Revision) {
+		kept := keepRange(&r)
+		s.tryBarrier(c, func() { s.readRange(c, kept, afterBarrier) })
+		return
+	}
 	s.readRange(c, &r, onConnection)
 }
 

@@ -40,6 +40,8 @@ func (s *Service) rangeStream(ctx context.Context, stream *rpc.Stream) error {
 		if err := s.proposer.Barrier(ctx); err != nil {
 			return toStatus(err)
 		}
+	} else if s.mayLack(r.Revision) {
+		_ = s.proposer.Barrier(ctx) // see tryBarrier
 	}
 	s.counts.otherRanges.Add(1)
 	for {

@@ -334,10 +334,11 @@ func (a *Answers) Flush() {
 
 // barrier is a call that waits for a read barrier.
 type barrier struct {
-	service *Service
-	call    *rpc.Call
-	read    func()
-	failed  func(error) // counts a failed read; may be nil
+	service  *Service
+	call     *rpc.Call
+	read     func()
+	failed   func(error) // counts a failed read; may be nil
+	optional bool        // read is also called if the barrier fails
 }
 
 // Done implements replica.Caller.
@@ -350,7 +351,18 @@ func (b *barrier) Done(_ any, err error) {
 	b.service.c.Answers.add(b.call)
 }
 
+// request asks the replica for the barrier.
+func (b *barrier) request() {
+	if err := b.service.c.Replica.Read(b); err != nil {
+		b.fail(err)
+	}
+}
+
 func (b *barrier) fail(err error) {
+	if b.optional {
+		b.read()
+		return
+	}
 	if b.failed != nil {
 		b.failed(err)
 	}
@@ -365,10 +377,22 @@ func (s *Service) linearizable(c *rpc.Call, read func(), failed func(error)) {
 		read()
 		return
 	}
-	b := &barrier{s, c.Keep(), read, failed}
-	if err := s.c.Replica.Read(b); err != nil {
-		b.fail(err)
+	(&barrier{service: s, call: c.Keep(), read: read, failed: failed}).request()
+}
+
+// mayLack reports whether other members may have a revision that this member has not applied, and a barrier can tell. Clients
+// take a revision from one member, and send serializable reads at that revision to another one.
+func (s *Service) mayLack(revision int64) bool {
+	if revision <= 0 || revision <= s.c.Machine.View().Keys.Revision {
+		return false
 	}
+	status := s.c.Replica.Status()
+	return status.Leader != 0 && !status.Learner && !status.CanReadLocally
+}
+
+// tryBarrier is like linearizable, but also calls read if the barrier fails. A serializable read needs no quorum.
+func (s *Service) tryBarrier(c *rpc.Call, read func()) {
+	(&barrier{service: s, call: c.Keep(), read: read, optional: true}).request()
 }
 
 // awaitBarrier blocks until the published state has all writes that were acknowledged before the call. A sole voter
