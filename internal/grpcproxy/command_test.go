@@ -96,6 +96,8 @@ func TestCommand_ConnectsToMembersOverTLS(t *testing.T) {
 	require.Equal(t, "0", string((<-w).Events[0].Kv.Value))
 	_, body := r.get(r.proxy, "/metrics")
 	require.Contains(t, body, "etcd_server_has_leader 1")
+	_, body = r.get(r.proxy, "/version")
+	require.Contains(t, body, `"etcdcluster":`)
 	_, counts := r.get(r.proxy, "/proxy/metrics")
 	require.Contains(t, counts, "etcd_grpc_proxy_watchers_coalescing_total 1")
 }

@@ -26,10 +26,11 @@ import (
 // the time to read a request's headers.
 const webTimeout = 5 * time.Second
 
-// Web returns the handler of health, metrics and, if profiles is set, the profiles of the process.
+// Web returns the handler of health, metrics, the version and, if profiles is set, the profiles of the process.
 func (p *Proxy) Web(profiles bool) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /metrics", p.serveMetrics)
+	mux.HandleFunc("GET /metrics", p.servePage)
+	mux.HandleFunc("GET /version", p.servePage)
 	mux.Handle("GET /proxy/metrics", p.counts.handler())
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) { serveHealth(w, p.readable(r.Context())) })
 	mux.HandleFunc("GET /proxy/health", func(w http.ResponseWriter, r *http.Request) {
@@ -114,8 +115,8 @@ func serveHealth(w http.ResponseWriter, err error) {
 	w.Write(text)
 }
 
-// serveMetrics passes on the metrics of a member.
-func (p *Proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
+// servePage passes on the page of a member that has the path of the request.
+func (p *Proxy) servePage(w http.ResponseWriter, r *http.Request) {
 	all, cancel := context.WithTimeout(r.Context(), 2*webTimeout)
 	defer cancel()
 	var last error
@@ -128,7 +129,7 @@ func (p *Proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 				cancel()
 			}
 		})
-		res, err := p.get(ctx, e, "/metrics", r.Header.Get("Accept"))
+		res, err := p.get(ctx, e, r.URL.Path, r.Header.Get("Accept"))
 		late.Stop()
 		if err != nil {
 			last = err
@@ -138,7 +139,7 @@ func (p *Proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", res.Header.Get("Content-Type"))
 		w.WriteHeader(res.StatusCode)
 		if _, err := io.Copy(w, res.Body); err != nil {
-			p.logger.Debug("failed to pass on the metrics of a member", zap.String("endpoint", e.address), zap.Error(err))
+			p.logger.Debug("failed to pass on the page of a member", zap.String("path", r.URL.Path), zap.String("endpoint", e.address), zap.Error(err))
 			panic(http.ErrAbortHandler) // otherwise the client takes the part for the whole
 		}
 		return
