@@ -154,6 +154,7 @@ func (d *Data) open(o *Options) error {
 	if err := d.directory.lockLog(); err != nil {
 		return err
 	}
+	d.directory.anchored.anchor(d.directory.home, o.Log)
 	for _, dir := range []string{d.directory.home, path, o.Log} {
 		if err := d.directory.restrict(dir, true); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

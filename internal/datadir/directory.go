@@ -45,6 +45,8 @@ type directory struct {
 	log  string
 	// inside means that no log directory was configured, so the log is inside the data directory.
 	inside bool
+	// anchored is fs if the directory came from openDirectory.
+	anchored *anchoredFS
 	// unlockData releases the lock of the data directory.
 	unlockData func() error
 	// unlockLog is nil until lockLog has locked the log.
@@ -56,8 +58,8 @@ type directory struct {
 // openDirectory creates the directory if necessary, locks it, and moves the files of earlier
 // releases to their present places.
 func openDirectory(o *Options) (*directory, error) {
-	disk, path, log := Private(o.FS), o.Path, o.Log
-	d := &directory{fs: disk, path: path, home: disk.PathJoin(path, homeDir), log: LogPath(disk, path, log), inside: log == ""}
+	disk, path, log := &anchoredFS{FS: Private(o.FS)}, o.Path, o.Log
+	d := &directory{fs: disk, anchored: disk, path: path, home: disk.PathJoin(path, homeDir), log: LogPath(disk, path, log), inside: log == ""}
 	if err := disk.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("--data-dir: %w", err)
 	}
@@ -98,6 +100,7 @@ func (d *directory) lockLog() error {
 
 // unlock releases the log and the data directory.
 func (d *directory) unlock() error {
+	d.anchored.release()
 	if d.unlockLog != nil {
 		d.unlockLog()
 	}

@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"errors"
-	"io/fs"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -49,16 +48,4 @@ func lockTransient(name string) (unlock func() error, err error) {
 
 func setLock(f *os.File, kind int16) error {
 	return unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind})
-}
-
-// hasName reports whether name leads to the open file f.
-func hasName(f *os.File, name string) (bool, error) {
-	named, err := os.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	} else if err != nil {
-		return false, err
-	}
-	own, err := f.Stat()
-	return err == nil && os.SameFile(own, named), err
 }

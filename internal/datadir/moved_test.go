@@ -1,0 +1,75 @@
+package datadir
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+)
+
+// contents returns the files below a directory, by their paths.
+func contents(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	all := map[string]string{}
+	require.NoError(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		all[path] = string(content)
+		return err
+	}))
+	return all
+}
+
+// An operator has forgotten to stop the member before a restore.
+func TestClose_WritesNothingIntoADirectoryThatHasTakenThePath(t *testing.T) {
+	for name, moved := range map[string]string{"the data directory": "", "its member folder": homeDir} {
+		t.Run(name, func(t *testing.T) {
+			dir, restored, aside := filepath.Join(t.TempDir(), "data"), t.TempDir(), t.TempDir()
+			openAndClose(t, onDisk(restored))
+			d, err := Open(onDisk(dir))
+			require.NoError(t, err)
+			fillLog(t, d, 1, 5)
+			b := d.Store().NewBatch()
+			b.SetApplied(d.Applied)
+			require.NoError(t, b.Commit())
+
+			require.NoError(t, os.RemoveAll(filepath.Join(aside, moved)))
+			require.NoError(t, os.Rename(filepath.Join(dir, moved), filepath.Join(aside, moved)))
+			require.NoError(t, os.Rename(filepath.Join(restored, moved), filepath.Join(dir, moved)))
+			before := contents(t, filepath.Join(dir, homeDir))
+			require.NoError(t, d.Log.Close())
+			require.ErrorContains(t, d.Close(), errMoved.Error())
+			require.Equal(t, before, contents(t, filepath.Join(dir, homeDir)))
+
+			d, err = Open(onDisk(aside))
+			require.NoError(t, err)
+			require.Len(t, d.Recovered.Entries, 5)
+			require.NoError(t, d.Log.Close())
+			require.NoError(t, d.Close())
+		})
+	}
+}
+
+func TestAnchoredFS_RefusesEachPathAfterADirectoryWasReplaced(t *testing.T) {
+	dir := t.TempDir()
+	a := &anchoredFS{FS: vfs.Default}
+	a.anchor(dir)
+	defer a.release()
+	require.NoError(t, a.MkdirAll(dir, 0o700))
+	require.NoError(t, os.Remove(dir))
+	require.NoError(t, os.Mkdir(dir, 0o700))
+
+	name := filepath.Join(dir, "file")
+	only := func(_ any, err error) error { return err }
+	for i, err := range []error{
+		only(a.Create(name, "")), only(a.Open(name)), only(a.OpenReadWrite(name, "")), only(a.OpenDir(dir)), only(a.ReuseForWrite(name, name, "")),
+		only(a.List(dir)), a.Link(name, name), a.Rename(name, name), a.Remove(name), a.RemoveAll(name), a.MkdirAll(name, 0o700),
+	} {
+		require.ErrorIs(t, err, errMoved, i)
+	}
+}
