@@ -30,9 +30,11 @@ func (m *Member) untilStop() (context.Context, context.CancelFunc) {
 func (m *Member) routineTick() {
 	t := time.NewTicker(m.config.HeartbeatInterval)
 	defer t.Stop()
+	delays := newDelays(m.logger, m.config.HeartbeatInterval, m.counts.LateHeartbeat, time.Now())
 	for {
 		select {
 		case <-t.C:
+			delays.note(time.Now(), m.replica.Status())
 			m.replica.Tick()
 		case <-m.replica.Done():
 			if err := m.ended(); err != nil {

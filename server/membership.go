@@ -100,4 +100,7 @@ func (c *chronicle) lead(leader, term uint64) {
 		text = fmt.Sprintf("raft.node: %x changed leader from %x to %x at term %d", c.self, before, leader, term)
 	}
 	c.logger.Info(text)
+	if leader == c.self {
+		c.logger.Info(fmt.Sprintf("%x became leader at term %d", c.self, term))
+	}
 }

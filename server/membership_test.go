@@ -47,7 +47,7 @@ func TestChronicle_NamesEachChange(t *testing.T) {
 		want         []string
 	}{
 		{0, 1, nil},
-		{0xa, 2, []string{"raft.node: a elected leader a at term 2"}},
+		{0xa, 2, []string{"raft.node: a elected leader a at term 2", "a became leader at term 2"}},
 		{0xa, 2, nil},
 		{0xb, 3, []string{"raft.node: a changed leader from a to b at term 3"}},
 		{0, 4, []string{"raft.node: a lost leader b at term 4"}},

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -232,7 +234,9 @@ func TestHashAndDefragment(t *testing.T) {
 
 // /health reports alarms, unless they are excluded. /readyz reports only CORRUPT.
 func TestHealth_ReportsAlarms(t *testing.T) {
-	m := start(t, testConfig(t))
+	core, logs := observer.New(zap.WarnLevel)
+	m, err := startIn(t.Context(), defaultEnvironment(), testConfig(t), zap.New(core))
+	require.NoError(t, err)
 	defer func() { require.NoError(t, m.Close()) }()
 	conn := dial(t, m)
 	ask := func(path string) string {
@@ -250,6 +254,7 @@ func TestHealth_ReportsAlarms(t *testing.T) {
 	}
 	alarm(etcdserverpb.AlarmRequest_ACTIVATE, etcdserverpb.AlarmType_NOSPACE)
 	require.Equal(t, `503 {"health":"false","reason":"ALARM NOSPACE"}`+"\n", ask("/health?serializable=true"))
+	require.Equal(t, 1, logs.FilterMessage("health check failed").FilterField(zap.String("reason", "ALARM NOSPACE")).Len())
 	require.Equal(t, fine, ask("/health?exclude=NOSPACE"))
 	require.Equal(t, "200 ok\n", ask("/readyz"))
 	require.Contains(t, ask("/metrics"), `etcd_debugging_server_alarms{alarm_type="NOSPACE",server_id="7"} 1`)

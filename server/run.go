@@ -75,7 +75,7 @@ func runOnce(ctx context.Context, c *Config, logger *zap.Logger, environ []strin
 func (m *Member) awaitEnd(ctx context.Context) (restart bool, err error) {
 	select {
 	case <-ctx.Done():
-		m.logger.Info("stopping")
+		m.logger.Info("received signal; shutting down")
 		if err := m.Close(); err != nil {
 			return false, err
 		}

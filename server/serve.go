@@ -21,7 +21,7 @@ import (
 func (m *Member) serve() error {
 	maxMessage := int(m.config.MaxRequestBytes) + messageSlack
 	served := web.Options{Variables: m.variables, Metrics: m.counts.Handler(), Counts: m.counts, Gateway: m.config.EnableGRPCGateway, MaxRequest: maxMessage, Origins: m.config.CORS, Hosts: m.config.HostWhitelist,
-		Profiles: m.config.servesProfiles()}
+		Profiles: m.config.servesProfiles(), Unhealthy: m.unhealthy()}
 	if m.config.servesConsole() {
 		served.ConsolePaths = console.Paths
 		served.Console = console.New(console.Options{Members: m.clientURLs, OwnListeners: len(m.config.ListenConsoleURLs) > 0})
@@ -93,7 +93,7 @@ func (m *Member) serveMetrics() error {
 	if err != nil {
 		return err
 	}
-	served := web.Options{Metrics: m.counts.Handler(), Counts: m.counts}
+	served := web.Options{Metrics: m.counts.Handler(), Counts: m.counts, Unhealthy: m.unhealthy()}
 	unused := &unusedConns{conns: map[net.Conn]bool{}}
 	m.metrics = &http.Server{Handler: web.Metrics(&m.health, served), ReadHeaderTimeout: drainTimeout, ErrorLog: quiet, ConnState: unused.note}
 	m.metrics.RegisterOnShutdown(unused.close)

@@ -260,7 +260,7 @@ func (s *settings) serve(ctx context.Context, p *Proxy, roster *Roster, cluster 
 	ready(address)
 	select {
 	case <-ctx.Done():
-		logger.Info("stopping")
+		logger.Info("received signal; shutting down")
 		return nil
 	case err := <-failed:
 		return err

@@ -2,8 +2,9 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// health counts the answers of /health, /livez and /readyz.
+// health counts the answers of /health, /livez and /readyz, and late heartbeats.
 type health struct {
+	late              prometheus.Counter
 	success, failures prometheus.Counter
 	checks            *prometheus.CounterVec
 	last              *prometheus.GaugeVec
@@ -11,6 +12,7 @@ type health struct {
 
 func newHealth() *health {
 	return &health{
+		late:     prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_heartbeat_send_failures_total", Help: "Heartbeats that this leader sent late."}),
 		success:  prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_success", Help: "Answers of /health that the member is healthy."}),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_failures", Help: "Answers of /health that the member is not healthy."}),
 		checks:   prometheus.NewCounterVec(prometheus.CounterOpts{Name: "etcd_server_healthchecks_total", Help: "Checks of /livez and /readyz, by result."}, []string{"type", "name", "status"}),
@@ -19,7 +21,7 @@ func newHealth() *health {
 }
 
 func (h *health) all() []prometheus.Collector {
-	return []prometheus.Collector{h.success, h.failures, h.checks, h.last}
+	return []prometheus.Collector{h.late, h.success, h.failures, h.checks, h.last}
 }
 
 // Describe implements prometheus.Collector.
@@ -35,6 +37,9 @@ func (h *health) Collect(to chan<- prometheus.Metric) {
 		c.Collect(to)
 	}
 }
+
+// LateHeartbeat counts a heartbeat that this leader has sent late.
+func (r *Registry) LateHeartbeat() { r.health.late.Inc() }
 
 // Health counts one answer of /health.
 func (r *Registry) Health(well bool) {

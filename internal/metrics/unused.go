@@ -6,7 +6,6 @@ import "github.com/prometheus/client_golang/prometheus"
 // zero, so that dashboards and alerts still find them.
 func unused() []prometheus.Collector {
 	return []prometheus.Collector{
-		counterAtZero("etcd_server_heartbeat_send_failures_total", "Heartbeats that a leader sent late; it hands over before that matters."),
 		gaugeAtZero("etcd_mvcc_db_open_read_transactions", "Read transactions; reads open none."),
 		countersAtZero("etcd_debugging_store_reads_total", "Reads of the v2 store, which is not there.", "getRecursive"),
 		countersAtZero("etcd_debugging_store_reads_failed_total", "Failed reads of the v2 store, which is not there.", "getRecursive"),

@@ -112,7 +112,7 @@ func (l *link) read(k kind, body io.ReadCloser) (err error) {
 		if l.status.down() {
 			l.counts.disconnects.Add(1)
 			if l.ctx.Err() == nil {
-				l.states.Warn("peer is not connected", zap.Stringer("stream", k), zap.Error(err))
+				l.states.Warn("peer became inactive", zap.Stringer("stream", k), zap.Error(err))
 			}
 		}
 	}()

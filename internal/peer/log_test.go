@@ -37,7 +37,7 @@ func TestLog_NamesBothMembersOfAConnection(t *testing.T) {
 	up := line(t, ofA, zapcore.InfoLevel, "established TCP streaming connection with remote peer")
 	require.Equal(t, []any{"1", "2"}, []any{up["member-id"], up["peer-id"]})
 	b.stop()
-	down := line(t, ofA, zapcore.WarnLevel, "peer is not connected")
+	down := line(t, ofA, zapcore.WarnLevel, "peer became inactive")
 	require.Equal(t, []any{"1", "2"}, []any{down["member-id"], down["peer-id"]})
 	require.NotEmpty(t, down["error"])
 }

@@ -136,7 +136,7 @@ func (s *Service) ownNoSpace() member.Alarm {
 
 func (s *Service) proposeNoSpace() {
 	view, self := s.c.Machine.View(), s.ownNoSpace()
-	s.c.Logger.Warn("quota exceeded: refusing writes until space is freed and the alarm is disarmed",
+	s.c.Logger.Warn("database space exceeded: refusing writes until space is freed and the alarm NOSPACE is disarmed",
 		zap.Int64("in-use-bytes", view.Keys.InUse), zap.Int64("quota-bytes", int64(s.c.Quota)))
 	r := &etcdserverpb.InternalRaftRequest{
 		Header: &etcdserverpb.RequestHeader{ID: s.proposer.NewID()},

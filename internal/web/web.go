@@ -53,6 +53,8 @@ type Options struct {
 	Metrics http.Handler
 	// Counts, if set, counts the health checks.
 	Counts Counts
+	// Unhealthy, if set, is called with the path and the reason of each health check that fails.
+	Unhealthy func(path, reason string)
 	// Gateway serves the RPCs as JSON under /v3/ on client ports, and their description at /openapi.json. The
 	// handler then works only as rpc.Options.Web, because it calls the methods of that server.
 	Gateway bool
@@ -143,11 +145,13 @@ func serveVersion(w http.ResponseWriter, m Member) {
 }
 
 func addHealth(mux *http.ServeMux, m Member, o Options) {
-	counts := o.Counts
-	if counts == nil {
-		counts = uncounted{}
+	if o.Counts == nil {
+		o.Counts = uncounted{}
 	}
-	mux.HandleFunc("/health", get(func(w http.ResponseWriter, r *http.Request) { serveHealth(w, r, m, counts) }))
+	if o.Unhealthy == nil {
+		o.Unhealthy = func(string, string) {}
+	}
+	mux.HandleFunc("/health", get(func(w http.ResponseWriter, r *http.Request) { serveHealth(w, r, m, &o) }))
 	if o.Metrics != nil {
 		mux.HandleFunc("/metrics", get(o.Metrics.ServeHTTP))
 	}
@@ -165,12 +169,12 @@ func addHealth(mux *http.ServeMux, m Member, o Options) {
 		}
 		return nil
 	}}
-	addChecks(mux, "livez", []check{serializable}, counts)
-	addChecks(mux, "readyz", []check{corruption, serializable, linearizable, learner}, counts)
+	addChecks(mux, "livez", []check{serializable}, &o)
+	addChecks(mux, "readyz", []check{corruption, serializable, linearizable, learner}, &o)
 }
 
 // serveHealth answers /health: one verdict and its reason.
-func serveHealth(w http.ResponseWriter, r *http.Request, m Member, counts Counts) {
+func serveHealth(w http.ResponseWriter, r *http.Request, m Member, o *Options) {
 	ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
 	defer cancel()
 	local := r.URL.Query().Get("serializable") == "true"
@@ -188,8 +192,9 @@ func serveHealth(w http.ResponseWriter, r *http.Request, m Member, counts Counts
 			reason = "RANGE ERROR:" + err.Error()
 		}
 	}
-	counts.Health(reason == "")
+	o.Counts.Health(reason == "")
 	if reason != "" {
+		o.Unhealthy("/health", reason)
 		http.Error(w, fmt.Sprintf(`{"health":"false","reason":%q}`, reason), http.StatusServiceUnavailable)
 		return
 	}
@@ -214,28 +219,29 @@ type check struct {
 	run  func(context.Context) error
 }
 
-func addChecks(mux *http.ServeMux, endpoint string, checks []check, counts Counts) {
+func addChecks(mux *http.ServeMux, endpoint string, checks []check, o *Options) {
 	mux.HandleFunc("/"+endpoint, get(func(w http.ResponseWriter, r *http.Request) {
 		exclude := r.URL.Query()["exclude"]
-		serveChecks(w, r, slices.DeleteFunc(slices.Clone(checks), func(c check) bool { return slices.Contains(exclude, c.name) }), endpoint, counts)
+		serveChecks(w, r, slices.DeleteFunc(slices.Clone(checks), func(c check) bool { return slices.Contains(exclude, c.name) }), endpoint, o)
 	}))
 	for _, c := range checks {
-		mux.HandleFunc("/"+endpoint+"/"+c.name, get(func(w http.ResponseWriter, r *http.Request) { serveChecks(w, r, []check{c}, endpoint, counts) }))
+		mux.HandleFunc("/"+endpoint+"/"+c.name, get(func(w http.ResponseWriter, r *http.Request) { serveChecks(w, r, []check{c}, endpoint, o) }))
 	}
 }
 
 // serveChecks runs checks. The answer lists them if one has failed or the request
 // asks for "verbose".
-func serveChecks(w http.ResponseWriter, r *http.Request, checks []check, endpoint string, counts Counts) {
+func serveChecks(w http.ResponseWriter, r *http.Request, checks []check, endpoint string, o *Options) {
 	ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
 	defer cancel()
 	var lines []string
 	failed := false
 	for _, c := range checks {
 		err := c.run(ctx)
-		counts.Check(endpoint, c.name, err == nil)
+		o.Counts.Check(endpoint, c.name, err == nil)
 		if err != nil {
 			failed = true
+			o.Unhealthy("/"+endpoint, c.name+": "+err.Error())
 			lines = append(lines, fmt.Sprintf("[-]%s failed: %v\n", c.name, err))
 		} else {
 			lines = append(lines, fmt.Sprintf("[+]%s ok\n", c.name))
