@@ -88,7 +88,7 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 	options := []grpc.DialOption{
 		grpc.WithResolvers(d),
 		grpc.WithDefaultServiceConfig(spread),
-		grpc.WithContextDialer(dial.Dialer{Timeout: c.config.DialTimeout}.Dial),
+		grpc.WithContextDialer(dial.Dialer{Timeout: c.config.DialTimeout, Silence: c.silence()}.Dial),
 		grpc.WithTransportCredentials(countingCredentials{dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure()))}),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.attemptTimeout()}),
 		grpc.WithDefaultCallOptions(
@@ -110,6 +110,18 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 	}
 	conn.Connect()
 	return conn, nil
+}
+
+// leastSilence is the shortest time after which a connection ends if its host acknowledges nothing. A lease with a TTL of 20 s
+// survives that.
+const leastSilence = 10 * time.Second
+
+// silence returns dial.Dialer.Silence. With pings, gRPC sets a limit of its own.
+func (c *Client) silence() time.Duration {
+	if c.config.DialKeepAliveTime > 0 {
+		return 0
+	}
+	return max(c.config.DialTimeout, leastSilence)
 }
 
 // attemptTimeout limits an attempt to connect, with its lookup and its handshakes.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -24,6 +25,10 @@ type Dialer struct {
 	Timeout time.Duration
 	// Local is the source address of TCP connections. If it is invalid, the system chooses.
 	Local netip.Addr
+	// Silence ends a TCP connection if the other host acknowledges nothing for that long, as after a NAT has dropped its entry.
+	// The host of a paused process still acknowledges. With 0, the system takes minutes. Only Linux ends a connection with
+	// unacknowledged data in time.
+	Silence time.Duration
 
 	// lookup and connect replace the system in tests.
 	lookup  func(ctx context.Context, host string) ([]net.IPAddr, error)
@@ -42,11 +47,7 @@ func (d Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 // DialTCP is like Dial for host:port alone, so the host may be named "unix".
 func (d Dialer) DialTCP(ctx context.Context, address string) (net.Conn, error) {
 	if d.lookup == nil {
-		system := &net.Dialer{Timeout: d.Timeout}
-		if d.Local.IsValid() {
-			system.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(d.Local, 0))
-		}
-		d.lookup, d.connect = net.DefaultResolver.LookupIPAddr, system.DialContext
+		d.lookup, d.connect = net.DefaultResolver.LookupIPAddr, d.system().DialContext
 	}
 	host, port, err := net.SplitHostPort(address)
 	if _, notIP := netip.ParseAddr(host); err != nil || host == "" || notIP == nil {
@@ -60,6 +61,22 @@ func (d Dialer) DialTCP(ctx context.Context, address string) (net.Conn, error) {
 		return d.connect(ctx, "tcp", addresses[i])
 	})
 	return conn, err
+}
+
+// probes is the number of TCP keep-alives in the second half of Dialer.Silence. A single one could get lost.
+const probes = 5
+
+// system returns the dialer for one address.
+func (d Dialer) system() *net.Dialer {
+	system := &net.Dialer{Timeout: d.Timeout}
+	if d.Local.IsValid() {
+		system.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(d.Local, 0))
+	}
+	if d.Silence > 0 {
+		system.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: d.Silence / 2, Interval: d.Silence / 2 / probes, Count: probes}
+		system.Control = func(_, _ string, c syscall.RawConn) error { return limitRetransmission(c, d.Silence) }
+	}
+	return system
 }
 
 // resolve returns the addresses of a host that can be reached from Local, at least one.
