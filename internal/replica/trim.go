@@ -17,6 +17,9 @@ const (
 	KeptBytes = 16 << 20
 	// followerBytes limits the entries that each member keeps for a follower that lacks them.
 	followerBytes = 64 << 20
+	// connectedShare lets a leader keep more for a follower that answers: 1/connectedShare of the state, up to pinnedBytes. On a
+	// slow link, a snapshot would take longer than these entries, and the leader would keep pinnedBytes meanwhile.
+	connectedShare = 2
 	// absentShare limits the entries for a follower that does not answer to 1/absentShare of the state. Above that,
 	// a snapshot is not much larger than the entries.
 	absentShare = 4
@@ -89,10 +92,18 @@ func (r *Core) droppableForAll(old uint64) uint64 {
 		case !p.Active:
 			upTo = min(upTo, r.droppableWithout(p))
 		default:
-			upTo = min(upTo, max(p.Match, r.excess(followerBytes)))
+			upTo = min(upTo, max(p.Match, r.excess(r.connectedBytes())))
 		}
 	}
 	return upTo
+}
+
+// connectedBytes returns the limit of the entries that a leader keeps for a follower that answers.
+func (r *Core) connectedBytes() int64 {
+	if r.c.StateBytes == nil {
+		return followerBytes
+	}
+	return min(max(r.c.StateBytes()/connectedShare, followerBytes), pinnedBytes)
 }
 
 // droppableForReceivers returns the last entry that need not be kept for the members that got a snapshot. Without

@@ -81,6 +81,15 @@ func TestTrim_TracksEachReceiver(t *testing.T) {
 	}
 }
 
+func TestTrim_KeepsMoreForAFollowerOfALargeState(t *testing.T) {
+	for state, upTo := range map[int64]uint64{1 << 20: 537, 400 << 20: 401, 8 << 30: 89} {
+		core := longLog(t)
+		core.c.StateBytes = func() int64 { return state }
+		core.progress = []raft.Progress{{ID: 2, Match: 1, Active: true}}
+		require.Equal(t, upTo, core.droppableForAll(590), "a state of %d bytes", state)
+	}
+}
+
 func TestTrim_KeepsLessWhileMemoryIsShort(t *testing.T) {
 	const index, old = 550, 590
 	for name, c := range map[string]struct {
