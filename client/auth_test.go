@@ -216,7 +216,9 @@ func TestWatch_SurvivesTheRefusalOfAnotherOne(t *testing.T) {
 			})
 			tc.config.Endpoints = []string{f.address}
 			c := connectTo(t, tc.config)
-			open := c.Watch(within(t, time.Minute), "a")
+			open := c.Watch(within(t, time.Minute), "a", WithCreatedNotify())
+			require.True(t, (<-open).Created)
+			c.auth.set("newer") // as after the login of another call
 			refused := <-c.Watch(within(t, time.Minute), "b")
 			require.ErrorIs(t, refused.Err(), tc.want)
 			res := <-open

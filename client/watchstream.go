@@ -263,7 +263,7 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 			err = s.take(res)
 		}
 		if refused, ok := err.(*refusedCreate); ok {
-			err = s.renewOrEnd(token, refused)
+			err = s.renewOrEnd(refused)
 		}
 	}
 	cancel()
@@ -401,10 +401,11 @@ type refusedCreate struct {
 
 // renewOrEnd returns the error of the refusal if the gRPC stream should be reopened with a new token. If there can be none, it ends only the
 // refused watch and returns nil. The open watches need no valid token until their stream breaks.
-func (s *watchStream) renewOrEnd(token string, refused *refusedCreate) error {
+func (s *watchStream) renewOrEnd(refused *refusedCreate) error {
 	err := refused.error
 	if s.c.auth.renewable() {
-		if err = s.c.logIn(s.ctx, token); err == nil || s.mayContinue(err) {
+		// A token that is newer than that of the stream may have ended, too.
+		if err = s.c.logIn(s.ctx, s.c.auth.current()); err == nil || s.mayContinue(err) {
 			return refused.error
 		}
 	}

@@ -26,8 +26,8 @@ type Dialer struct {
 	// Local is the source address of TCP connections. If it is invalid, the system chooses.
 	Local netip.Addr
 	// Silence ends a TCP connection if the other host acknowledges nothing for that long, as after a NAT has dropped its entry.
-	// The host of a paused process still acknowledges. With 0, the system takes minutes. Only Linux ends a connection with
-	// unacknowledged data in time.
+	// The host of a paused process still acknowledges, until its socket is full. With 0, the system takes minutes. Only Linux
+	// ends a connection with unacknowledged data in time.
 	Silence time.Duration
 
 	// lookup and connect replace the system in tests.

@@ -45,7 +45,7 @@ type Config struct {
 	// needs are kept regardless. Retained is called on the loop's goroutine and must not block.
 	Retained func() uint64
 	// StateBytes, if set, returns about how large a snapshot would be. A leader with a larger state keeps more entries for
-	// a member that is away. StateBytes is called on the loop's goroutine and must not block.
+	// a member that lags or is away. StateBytes is called on the loop's goroutine and must not block.
 	StateBytes func() int64
 	// ShortOfMemory, if set, reports whether the process has little memory left, and how many bytes it may use in all. The member
 	// then keeps fewer entries for other members. ShortOfMemory is called on the loop's goroutine and must not block.

@@ -100,7 +100,7 @@ func (r *Core) droppableForAll(old uint64) uint64 {
 
 // connectedBytes returns the limit of the entries that a leader keeps for a follower that answers.
 func (r *Core) connectedBytes() int64 {
-	if r.c.StateBytes == nil {
+	if r.c.StateBytes == nil || r.c.ShortOfMemory == nil { // an embedded member does not notice a shortage
 		return followerBytes
 	}
 	return min(max(r.c.StateBytes()/connectedShare, followerBytes), pinnedBytes)

@@ -85,6 +85,7 @@ func TestTrim_KeepsMoreForAFollowerOfALargeState(t *testing.T) {
 	for state, upTo := range map[int64]uint64{1 << 20: 537, 400 << 20: 401, 8 << 30: 89} {
 		core := longLog(t)
 		core.c.StateBytes = func() int64 { return state }
+		core.c.ShortOfMemory = func() (int64, bool) { return 0, false }
 		core.progress = []raft.Progress{{ID: 2, Match: 1, Active: true}}
 		require.Equal(t, upTo, core.droppableForAll(590), "a state of %d bytes", state)
 	}

@@ -338,7 +338,7 @@ type barrier struct {
 	call     *rpc.Call
 	read     func()
 	failed   func(error) // counts a failed read; may be nil
-	optional bool        // read is also called if the barrier fails
+	optional bool        // read is also called if the barrier finds no quorum in time
 }
 
 // Done implements replica.Caller.
@@ -359,7 +359,7 @@ func (b *barrier) request() {
 }
 
 func (b *barrier) fail(err error) {
-	if b.optional {
+	if b.optional && !errors.Is(err, errs.Stopped) && !errors.Is(err, errs.TooManyRequests) { // the client may repeat these
 		b.read()
 		return
 	}
@@ -387,10 +387,10 @@ func (s *Service) mayLack(revision int64) bool {
 		return false
 	}
 	status := s.c.Replica.Status()
-	return status.Leader != 0 && !status.Learner && !status.CanReadLocally
+	return status.Leader != 0 && !status.Learner && !status.CanReadLocally && !s.c.Replica.Stalled()
 }
 
-// tryBarrier is like linearizable, but also calls read if the barrier fails. A serializable read needs no quorum.
+// tryBarrier is like linearizable, but also calls read if the barrier finds no quorum in time. A serializable read needs no quorum.
 func (s *Service) tryBarrier(c *rpc.Call, read func()) {
 	(&barrier{service: s, call: c.Keep(), read: read, optional: true}).request()
 }
