@@ -62,6 +62,9 @@ func LoadContext(ctx context.Context, s *store.Store, revision, cacheBytes, spar
 	if err := u.readIndex(ctx, spareBytes); err != nil {
 		return nil, err
 	}
+	if err := refuseForeignSegments(s); err != nil {
+		return nil, err
+	}
 	u.epochs = epochs{floor: u.revision, kept: keptEpochs}
 	u.inUse -= u.garbage.compact(u.compacted)
 	if u.garbage.due(u.compacted) { // an interrupted sweep has left garbage

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"errors"
+	"iter"
 	"sort"
 	"sync"
 )
@@ -72,6 +73,17 @@ func (r *Reader) Close() error {
 
 // Same reports whether no segment was replaced or removed since an earlier reader of the log was made.
 func (r *Reader) Same(earlier *Reader) bool { return r.set.replaced == earlier.set.replaced }
+
+// Ends returns the path of each segment with records, and the revision of its last record.
+func (r *Reader) Ends() iter.Seq2[string, Revision] {
+	return func(yield func(string, Revision) bool) {
+		for i := range r.set.parts {
+			if p := &r.set.parts[i]; p.covers(p.last) && !yield(p.path, p.last) {
+				return
+			}
+		}
+	}
+}
 
 // mostAttempts limits the calls of ReadAtOnce that read files at the same time. If the disk hangs, each may keep a
 // thread, and Go ends a process with 10,000 threads.
