@@ -155,6 +155,9 @@ func (d *Data) open(o *Options) error {
 		return err
 	}
 	d.directory.anchored.anchor(d.directory.home, o.Log)
+	if err := d.directory.refuseSecondLog(); err != nil {
+		return err
+	}
 	for _, dir := range []string{d.directory.home, path, o.Log} {
 		if err := d.directory.restrict(dir, true); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

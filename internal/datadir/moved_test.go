@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -72,4 +73,37 @@ func TestAnchoredFS_RefusesEachPathAfterADirectoryWasReplaced(t *testing.T) {
 	} {
 		require.ErrorIs(t, err, errMoved, i)
 	}
+}
+
+func TestOpen_KeepsTheFilesOfAnOperator(t *testing.T) {
+	o := onDisk(t.TempDir())
+	openAndClose(t, o)
+	kept := map[string]bool{"store-1.bak": true, "store-backup.db": true, "copy-of-store": true, "store-2-7-1": false, "copy-3": false}
+	for name := range kept {
+		require.NoError(t, os.Mkdir(filepath.Join(o.Path, homeDir, name), 0o700))
+	}
+	openAndClose(t, o)
+	for name, want := range kept {
+		_, err := os.Stat(filepath.Join(o.Path, homeDir, name))
+		require.Equal(t, want, err == nil, name)
+	}
+}
+
+// The log of the old cluster fits a store that was restored without --wal-dir.
+func TestOpen_RefusesASecondLog(t *testing.T) {
+	old, restored := onDisk(t.TempDir()), onDisk(t.TempDir())
+	old.Log = t.TempDir()
+	d, err := Open(old)
+	require.NoError(t, err)
+	fillLog(t, d, 1, 5)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+	openAndClose(t, restored)
+
+	restored.Log = old.Log
+	_, err = Open(restored)
+	require.ErrorContains(t, err, "have different logs")
+
+	restored.Log = t.TempDir()
+	require.NoError(t, os.CopyFS(restored.Log, os.DirFS(LogPath(vfs.Default, restored.Path, ""))))
+	openAndClose(t, restored)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -37,6 +38,12 @@ type received struct {
 
 const copyPrefix = "copy-"
 
+// These match the names of copies and stores. Similar names, such as store-1.bak, belong to an operator.
+var (
+	copyName  = regexp.MustCompile(`^copy-\d+$`)
+	storeName = regexp.MustCompile(`^store-(1|\d+-\d+-\d+)$`)
+)
+
 // copyDir returns the directory of the next copy.
 func (d *Data) copyDir() string {
 	s := &d.snapshots
@@ -49,7 +56,7 @@ func (d *Data) copyDir() string {
 // shared implements store.Options.Shared.
 func (d *Data) shared() bool {
 	names, _ := d.directory.fs.List(d.directory.home) // after an error, the rewrite reports its own
-	return d.snapshots.receiving.Load() || slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, copyPrefix) })
+	return d.snapshots.receiving.Load() || slices.ContainsFunc(names, copyName.MatchString)
 }
 
 // Checkpoint makes a durable copy of the store for another member, and returns its last entry.
@@ -461,7 +468,7 @@ func (d *directory) clearStores(current string) error {
 	}
 	for _, name := range names {
 		path := d.fs.PathJoin(dir, name)
-		if strings.HasPrefix(name, copyPrefix) || strings.HasPrefix(name, storePrefix) && path != current {
+		if (copyName.MatchString(name) || storeName.MatchString(name)) && path != current {
 			if err := d.fs.RemoveAll(path); err != nil {
 				return wrap(err)
 			}

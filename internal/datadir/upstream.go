@@ -141,6 +141,24 @@ func (d *directory) markLog() error {
 	return d.write(mark, d.log+"\n")
 }
 
+// refuseSecondLog returns an error at the first start with another log directory, if the usual one has a different log. A restore
+// without --wal-dir leaves that state. The log of the old cluster may fit the restored store, and would undo the restore.
+func (d *directory) refuseSecondLog() error {
+	usual := d.file(logDir)
+	if d.log == usual || d.markedLog() != "" {
+		return nil
+	}
+	own, err := wal.Read(d.fs, usual)
+	if err != nil {
+		return nil // usually there is none
+	}
+	other, err := wal.Read(d.fs, d.log)
+	if err != nil || own.Prev == other.Prev && own.Len == other.Len {
+		return nil // wal.Open reports the error
+	}
+	return fmt.Errorf("--wal-dir %s and %s have different logs: after a restore without --wal-dir, replace the files of the first by those of the second; otherwise delete the outdated log", d.log, usual)
+}
+
 // markedLog returns the path of the log at the last start, or "" if the log was in its usual place.
 func (d *directory) markedLog() string {
 	_, path, err := d.note(d.fs.PathJoin(d.file(logDir), elsewhereFile))
