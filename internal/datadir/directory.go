@@ -168,6 +168,11 @@ func (d *directory) beginBootstrap() error {
 	} else if ok && (!interrupted || log != d.log) {
 		return fmt.Errorf("--wal-dir %s holds a log but %s is missing in --data-dir %s: the data is incomplete", d.log, currentFile, d.path)
 	}
+	if usual := d.file(logDir); interrupted && log == usual && d.log != usual { // refuseSecondLog would find that log
+		if err := errors.Join(wal.Clear(d.fs, usual), d.syncDir(usual)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
 	for _, path := range []string{d.home, d.log} {
 		if err := d.fs.MkdirAll(path, 0o700); err != nil {
 			return wrap(err)

@@ -78,7 +78,7 @@ func TestAnchoredFS_RefusesEachPathAfterADirectoryWasReplaced(t *testing.T) {
 func TestOpen_KeepsTheFilesOfAnOperator(t *testing.T) {
 	o := onDisk(t.TempDir())
 	openAndClose(t, o)
-	kept := map[string]bool{"store-1.bak": true, "store-backup.db": true, "copy-of-store": true, "store-2-7-1": false, "copy-3": false}
+	kept := map[string]bool{"store-1.bak": true, "store-backup.db": true, "copy-of-store": true, "store-2-7-1": false, "store-2-7-2.db": false, "copy-3": false}
 	for name := range kept {
 		require.NoError(t, os.Mkdir(filepath.Join(o.Path, homeDir, name), 0o700))
 	}
@@ -106,4 +106,18 @@ func TestOpen_RefusesASecondLog(t *testing.T) {
 	restored.Log = t.TempDir()
 	require.NoError(t, os.CopyFS(restored.Log, os.DirFS(LogPath(vfs.Default, restored.Path, ""))))
 	openAndClose(t, restored)
+}
+
+func TestOpen_RepeatsAnInterruptedFirstStartWithAnotherLog(t *testing.T) {
+	o := onDisk(t.TempDir())
+	d, err := Open(o)
+	require.NoError(t, err)
+	fillLog(t, d, 1, 5) // so that the logs differ
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+	home := filepath.Join(o.Path, homeDir)
+	require.NoError(t, os.Remove(filepath.Join(home, currentFile)))
+	require.NoError(t, os.WriteFile(filepath.Join(home, bootstrappingFile), []byte(filepath.Join(home, logDir)+"\n"), 0o600))
+
+	o.Log = t.TempDir()
+	openAndClose(t, o)
 }

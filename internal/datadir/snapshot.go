@@ -41,7 +41,7 @@ const copyPrefix = "copy-"
 // These match the names of copies and stores. Similar names, such as store-1.bak, belong to an operator.
 var (
 	copyName  = regexp.MustCompile(`^copy-\d+$`)
-	storeName = regexp.MustCompile(`^store-(1|\d+-\d+-\d+)$`)
+	storeName = regexp.MustCompile(`^store-(1|\d+-\d+-\d+(\.db)?)$`) // for .db, see ReceiveDatabase
 )
 
 // copyDir returns the directory of the next copy.

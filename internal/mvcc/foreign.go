@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 
-	"etcd.alt/api/mvccpb"
 	"etcd.alt/internal/store"
 )
 
@@ -22,14 +21,13 @@ func refuseForeignSegments(s *store.Store) error {
 
 // isOwn reports whether the record has the key and the other fields of the entry.
 func isOwn(end store.SegmentEnd) bool {
-	record, entry, tombstone := end.Record, end.Entry, end.Tombstone
-	var kv mvccpb.KeyValue
-	if record.Tombstone != tombstone || kv.UnmarshalVTUnsafe(record.Value) != nil {
+	kv, err := decodeKeyValue(end.Record.Value)
+	if err != nil || end.Record.Tombstone != end.Tombstone {
 		return false
 	}
-	if tombstone {
-		return bytes.Equal(kv.Key, entry)
+	if end.Tombstone {
+		return bytes.Equal(kv.key, end.Entry)
 	}
-	fields, key, err := parseEntry(entry)
-	return err == nil && bytes.Equal(kv.Key, key) && fields == stored{kv.Lease, kv.CreateRevision, kv.Version, uint32(len(record.Value))}
+	fields, key, err := parseEntry(end.Entry)
+	return err == nil && bytes.Equal(kv.key, key) && fields == stored{kv.lease, kv.create, kv.count, uint32(len(end.Record.Value))}
 }

@@ -74,7 +74,7 @@ func (r *Reader) Close() error {
 // Same reports whether no segment was replaced or removed since an earlier reader of the log was made.
 func (r *Reader) Same(earlier *Reader) bool { return r.set.replaced == earlier.set.replaced }
 
-// Ends returns the path of each segment with records, and the revision of its last record.
+// Ends returns the path of each segment with records, and the revision of its last record. After Open, that is the last needed one.
 func (r *Reader) Ends() iter.Seq2[string, Revision] {
 	return func(yield func(string, Revision) bool) {
 		for i := range r.set.parts {
