@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/internal/store"
 )
 
 // contents returns the files below a directory, by their paths.
@@ -120,4 +122,33 @@ func TestOpen_RepeatsAnInterruptedFirstStartWithAnotherLog(t *testing.T) {
 
 	o.Log = t.TempDir()
 	openAndClose(t, o)
+}
+
+func TestOpen_RefusesTheOldLogAfterARestoreWithAnotherWALDir(t *testing.T) {
+	old, restored := onDisk(t.TempDir()), onDisk(t.TempDir())
+	old.Log, restored.Log = t.TempDir(), t.TempDir()
+	openAndClose(t, old)
+	restored.Begin = func() (Beginning, error) {
+		begin, err := old.Begin()
+		begin.Fill = func(*store.Store) (store.Applied, error) { return store.Applied{Index: 1, Term: 1}, nil }
+		return begin, err
+	}
+	openAndClose(t, restored)
+
+	restored.Log = old.Log
+	_, err := Open(restored)
+	require.ErrorContains(t, err, "have different logs")
+}
+
+func TestOpen_AcceptsACopyWithAnOlderCopyOfTheLog(t *testing.T) {
+	original, copied := onDisk(t.TempDir()), onDisk(t.TempDir())
+	original.Log, copied.Log = t.TempDir(), t.TempDir()
+	openAndClose(t, original)
+	require.NoError(t, os.CopyFS(copied.Path, os.DirFS(original.Path)))
+	require.NoError(t, os.CopyFS(copied.Log, os.DirFS(original.Log)))
+	d, err := Open(original)
+	require.NoError(t, err)
+	fillLog(t, d, 1, 5)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+	openAndClose(t, copied)
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -19,11 +20,11 @@ const upstreamStore = "snap"
 // refuseUpstream returns an error if the data directory holds data of upstream etcd, or if --wal-dir holds only
 // upstream's log.
 //
-// If the data directory also holds this program's data, upstream's files cause a warning instead. Upstream, when
+// If the data directory also holds this program's data, upstream's store causes a warning instead. Upstream, when
 // started on that data, creates no cluster and leaves only an empty store.
 //
-// The exception is data in the layout of this program's first release (see released.go). Upstream can create a
-// cluster beside that data, so an upstream log there is an error.
+// Upstream's log beside that data is an error, because it may have newer writes. A rollback by copying leaves such a log. So does a
+// start of upstream on the layout of this program's first release (see released.go).
 func (d *directory) refuseUpstream() error {
 	foreign, err := d.upstreamLog(d.fs.PathJoin(d.home, logDir))
 	if err != nil {
@@ -43,7 +44,11 @@ func (d *directory) refuseUpstream() error {
 		return err
 	}
 	switch {
-	case ours && (foreign || store), released && store && !foreign:
+	case ours && foreign:
+		return fmt.Errorf("--data-dir %[1]s holds data of this program and a log of upstream etcd, and either may be newer: "+
+			"to convert the data of upstream etcd, move %[2]s/%[3]s away; to go on with the data of this program, move %[2]s/%[4]s/*-*.wal and %[2]s/%[5]s/* away",
+			d.path, homeDir, currentFile, logDir, upstreamStore)
+	case (ours || released) && store && !foreign:
 		d.warnings = append(d.warnings, fmt.Sprintf("upstream etcd was started on --data-dir %s and has left files there, which are ignored: the files in %s/%s can be deleted",
 			d.path, homeDir, upstreamStore))
 	case released && foreign:
@@ -141,22 +146,26 @@ func (d *directory) markLog() error {
 	return d.write(mark, d.log+"\n")
 }
 
-// refuseSecondLog returns an error at the first start with another log directory, if the usual one has a different log. A restore
-// without --wal-dir leaves that state. The log of the old cluster may fit the restored store, and would undo the restore.
+// refuseSecondLog returns an error at the first start with another log directory, if the previous one has a different log. A restore
+// with another --wal-dir, or with none, leaves that state. The log of the old cluster may fit the restored store, and would undo the restore.
 func (d *directory) refuseSecondLog() error {
-	usual := d.file(logDir)
-	if d.log == usual || d.markedLog() != "" {
+	marked := d.markedLog()
+	previous := cmp.Or(marked, d.file(logDir))
+	if d.log == previous {
 		return nil
 	}
-	own, err := wal.Read(d.fs, usual)
+	own, err := wal.Read(d.fs, previous)
 	if err != nil {
 		return nil // usually there is none
+	}
+	if marked != "" && (own.Len > 0 || own.HardState.GetTerm() > 1) {
+		return nil // a member has run on that log. The data directory may be a copy of that member's, with a copy of the log
 	}
 	other, err := wal.Read(d.fs, d.log)
 	if err != nil || own.Prev == other.Prev && own.Len == other.Len {
 		return nil // wal.Open reports the error
 	}
-	return fmt.Errorf("--wal-dir %s and %s have different logs: after a restore without --wal-dir, replace the files of the first by those of the second; otherwise delete the outdated log", d.log, usual)
+	return fmt.Errorf("--wal-dir %s and %s have different logs: after a restore with another --wal-dir or none, replace the files of the first by those of the second; otherwise delete the outdated log", d.log, previous)
 }
 
 // markedLog returns the path of the log at the last start, or "" if the log was in its usual place.

@@ -142,6 +142,11 @@ func TestOpen_RefusesDataOfUpstream(t *testing.T) {
 	require.Len(t, s.Data.Warnings(), 1)
 	require.Contains(t, s.Data.Warnings()[0], "member/snap can be deleted")
 	require.NoError(t, stop(s))
+
+	// A backup of upstream's directory was copied over this one.
+	upstream(fs)
+	_, err = start(fs, "")
+	require.ErrorContains(t, err, "either may be newer")
 }
 
 func TestOpen_RefusesDataInBothLayouts(t *testing.T) {
