@@ -25,7 +25,7 @@ func (m *Member) startArchive() error {
 		return nil
 	}
 	data := m.state.Data
-	repair, err := archive.LastRepair(m.fs, c.directory())
+	repair, err := archive.History(m.fs, c.directory(), datadir.HomePath(m.fs, c.directory()))
 	if err != nil {
 		return err
 	}

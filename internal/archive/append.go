@@ -154,7 +154,7 @@ func (w *Writer) beginSegment(h header, records []record) error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	w.segment, w.written, w.afterGap, w.setBack = f, bytes, false, time.Time{}
+	w.segment, w.path, w.written, w.afterGap, w.setBack = f, path, bytes, false, time.Time{}
 	w.since += int64(bytes - len(line))
 	return nil
 }

@@ -248,3 +248,32 @@ func TestOwner_ContinuesAfterFailedSyncAndRemount(t *testing.T) {
 		h.requireRevision(fs, revision)
 	}
 }
+
+// The copy names this process as its owner, and lacks the last entries.
+func TestOwner_OfAFolderThatACopyReplaces(t *testing.T) {
+	h, fs, c := newHistory(t), disk.New(), &clock{time.Unix(1_000_000, 0)}
+	o := h.options(fs)
+	o.Now = c.now
+	w := NewWriter(o, h.log, 1)
+	require.NoError(t, w.Write())
+	h.base(fs)
+	w.wantBase.Store(false)
+	names, err := fs.List("archive")
+	require.NoError(t, err)
+	require.NoError(t, fs.MkdirAll("copy", 0o700))
+	for _, name := range names {
+		require.NoError(t, vfs.Copy(fs, "archive/"+name, "copy/"+name))
+	}
+	require.NoError(t, fs.Rename("archive", "original"))
+	require.NoError(t, fs.Rename("copy", "archive"))
+	w.Take(h.put(nil))
+	require.NoError(t, w.Write())
+
+	c.Time = c.Add(beatPause)
+	require.NoError(t, w.Write())
+	require.True(t, w.BaseDue(), "the copy lacks an entry")
+	h.base(fs)
+	w.Take(h.put(nil))
+	require.NoError(t, w.Write())
+	h.requireRevision(fs, h.machine.View().Keys.Revision)
+}

@@ -30,6 +30,28 @@ func LastRepair(fs vfs.FS, dir string) (string, error) {
 	return string(b), err
 }
 
+// restoreFile holds a random ID in the data of a member that was restored from a backup.
+const restoreFile = "restore-id"
+
+// NoteRestore records that the data in home, which is datadir.HomePath, begins a new history. The member may have the ID
+// of an earlier one, and its log does not always show that it differs from the archive of that member.
+func NoteRestore(fs vfs.FS, home string) error {
+	if err := writeFile(fs, fs.PathJoin(home, restoreFile), []byte(rand.Text())); err != nil {
+		return err
+	}
+	return syncDir(fs, home)
+}
+
+// History returns Options.Repair for a member: the IDs of its restore and of its last repair.
+func History(fs vfs.FS, dataDir, home string) (string, error) {
+	restore, err := readFile(fs, fs.PathJoin(home, restoreFile))
+	if err != nil {
+		return "", err
+	}
+	repair, err := LastRepair(fs, dataDir)
+	return string(restore) + repair, err
+}
+
 // readFile returns the content of a small file, or nothing if it is missing.
 func readFile(fs vfs.FS, path string) ([]byte, error) {
 	f, err := fs.Open(path)

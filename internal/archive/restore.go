@@ -159,7 +159,7 @@ func Replay(fs vfs.FS, dir string, to Moment, scratch string, use func(*store.St
 	if err != nil {
 		return r, err
 	}
-	p := replay{fs: fs, dir: dir, scratch: scratch, to: to, store: s, base: bases[at], isFirst: at == 0, last: bases[at].made, times: newTimes(bases[at:], to.Now)}
+	p := replay{fs: fs, dir: dir, scratch: scratch, to: to, store: s, base: bases[at], isFirst: at == 0, later: bases[at+1:], last: bases[at].made, times: newTimes(bases[at:], to.Now)}
 	if err = p.run(segments); err == nil {
 		err = use(s, p.machine.View())
 	}
@@ -184,7 +184,8 @@ type replay struct {
 	scratch  string // the directory of store
 	to       Moment
 	base     base
-	isFirst  bool // base is the oldest one
+	isFirst  bool   // base is the oldest one
+	later    []base // the bases after base
 	store    *store.Store
 	machine  *machine.Machine
 	settings Settings        // of machine
@@ -219,8 +220,12 @@ func (p *replay) run(segments []segment) error {
 	if err := p.apply(); err != nil {
 		return err
 	}
-	if now := p.machine.View().Keys.Revision; now < p.to.Revision {
-		return &RangeError{Dir: p.dir, Moment: p.to, Newest: now, Unread: p.unread}
+	switch v := p.machine.View(); {
+	case p.to.Revision > 0 && v.Keys.Revision >= p.to.Revision:
+	case len(p.later) > 0 && v.Applied < p.later[0].index:
+		return &GapError{p.fs.PathJoin(p.dir, p.later[0].name), v.Applied + 1, p.later[0].index, p.to, p.unread}
+	case p.to.Revision > 0:
+		return &RangeError{Dir: p.dir, Moment: p.to, Newest: v.Keys.Revision, Unread: p.unread}
 	}
 	return nil
 }
@@ -275,6 +280,7 @@ func (p *replay) segment(s segment, later []segment) (done bool, err error) {
 	defer func() { err = errors.Join(err, r.close()) }()
 	switch {
 	case r.empty:
+		p.unread = r.path + " is incomplete"
 		return false, nil
 	case p.machine == nil:
 		err = p.begin(r.Settings)

@@ -17,6 +17,9 @@ import (
 
 // own makes this process the owner of the folder, or confirms that it is.
 func (w *Writer) own() error {
+	if w.detached() {
+		_ = w.owner.release() // it unlocks the former folder after an error, too
+	}
 	if held, err := w.owner.keep(); held || err != nil {
 		return err
 	}
@@ -40,6 +43,21 @@ func (w *Writer) own() error {
 		return err
 	}
 	return w.owner.take()
+}
+
+// detached reports whether the name of the open file of entries leads to another file, or to none. That is the case if a copy
+// has replaced the folder. The copy has the same ownerFile. detached compares the sizes, once per beatPause.
+func (w *Writer) detached() bool {
+	if since := w.looked.Sub(w.compared); w.segment == nil || since >= 0 && since < beatPause {
+		return false
+	}
+	w.compared = w.looked
+	open, err := w.segment.Stat()
+	if err != nil {
+		return false // the next write reports it
+	}
+	named, err := w.o.FS.Stat(w.path)
+	return errors.Is(err, iofs.ErrNotExist) || err == nil && named.Size() != open.Size()
 }
 
 // possibleEnds returns the successive entries with which the archive may end: the newest one that was written, and the

@@ -2,9 +2,11 @@ package archive
 
 import (
 	"bytes"
+	"io"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -124,4 +126,35 @@ func TestResume_KeepsADamagedFile(t *testing.T) {
 			h.requireRevision(fs, h.machine.View().Keys.Revision)
 		})
 	}
+}
+
+// An interrupted copy of an archive has all bases, and only the first files of entries.
+func TestRestore_RefusesMissingEntriesBeforeALaterBase(t *testing.T) {
+	h, fs, first := newHistory(t), disk.New(), time.Now().Add(-time.Hour)
+	w := NewWriter(h.options(fs), h.log, 1)
+	require.NoError(t, w.Write())
+	w.Close()
+	h.base(fs)
+	bases, _, err := list(fs, "archive")
+	require.NoError(t, err)
+	require.NoError(t, fs.Rename("archive/"+bases[0].name, "archive/"+baseName(1, 1, first)))
+	h.put(nil)
+	h.put(nil)
+	h.base(fs)
+	for _, moment := range []Moment{{Time: first.Add(time.Minute)}, {Revision: 2}} {
+		_, err = Restore(fs, "archive", moment, "scratch", io.Discard)
+		require.ErrorContains(t, err, "the entries from 2 to 3 are missing")
+	}
+	h.requireRevision(fs, 1)
+	h.requireRevision(fs, 3)
+}
+
+func TestRestore_ReportsALastFileWithoutAHeader(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	require.NoError(t, fs.MkdirAll("archive", 0o700))
+	h.base(fs)
+	require.NoError(t, fs.WriteFile("archive/"+segmentName(2), nil))
+	got, err := Restore(fs, "archive", Moment{Time: time.Now().Add(time.Minute)}, "scratch", io.Discard)
+	require.NoError(t, err)
+	require.Contains(t, got.Unread, segmentName(2))
 }

@@ -28,7 +28,7 @@ type Options struct {
 	BasePause time.Duration
 	// SegmentBytes is the size above which a new file of entries is begun; 64 MiB if it is 0.
 	SegmentBytes int
-	// Repair identifies the last repair of the state; see LastRepair. An archive that predates this repair
+	// Repair identifies the last restore and repair of the state; see History. An archive that predates them
 	// is moved aside.
 	Repair string
 	// Owner identifies this process. If its ID is "", NewWriter uses the result of NewOwner.
@@ -90,6 +90,7 @@ type Writer struct {
 	setBack  time.Time     // header.SetBackFrom of the next file
 	pruned   time.Time     // when makeRoom last pruned
 	segment  vfs.File
+	path     string // of the segment
 	buffer   []byte // reused by encode
 	written  int    // bytes of the segment
 	afterGap bool   // entries are missing before next
@@ -98,6 +99,7 @@ type Writer struct {
 	covered  uint64 // a base at this index or a later one exists, or is wanted
 	baseMade time.Time
 	looked   time.Time // when Write was last called
+	compared time.Time // when detached last compared the sizes
 
 	// sinceBase is the time since the last base or the start, without jumps of the clock. If bases fail because the
 	// disk is full, it lets old files be pruned.
@@ -203,7 +205,7 @@ func (w *Writer) Write() error {
 	if err == nil {
 		err = w.appendWaiting()
 	}
-	if index := w.installed.Load(); err == nil && index >= w.next {
+	if index := max(w.installed.Load(), w.applied); err == nil && index >= w.next {
 		w.cover(index)
 	}
 	if err != nil && w.owner.confirm() == nil {

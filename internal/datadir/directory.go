@@ -26,6 +26,9 @@ const (
 	firstStore        = storePrefix + "1"
 )
 
+// HomePath returns the folder of a data directory that has the data of the member.
+func HomePath(disk vfs.FS, path string) string { return disk.PathJoin(path, homeDir) }
+
 // ReservePath returns the path of the file that reserves disk space for a member; see package space.
 func ReservePath(disk vfs.FS, path string) string { return disk.PathJoin(path, homeDir, ReserveFile) }
 

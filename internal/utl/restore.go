@@ -183,6 +183,9 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 			begun = r.isEmpty(r.dataDir) // it is locked now, so later files are those of this restore
 			return datadir.Beginning{Self: self.ID, Members: r.options.Members, Fill: func(s *store.Store) (store.Applied, error) {
 				empty = true // the bootstrap has found no data in either directory
+				if err := archive.NoteRestore(datadir.Private(vfs.Default), datadir.HomePath(vfs.Default, r.dataDir)); err != nil {
+					return store.Applied{}, err
+				}
 				return fill(s)
 			}}, nil
 		},

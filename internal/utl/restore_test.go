@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/archive"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/peerurl"
 	"etcd.alt/internal/wal"
@@ -181,4 +182,17 @@ func TestRestore_WarnsOfAlarms(t *testing.T) {
 	require.NoError(t, db.Close())
 	_, errs = run(t, 0, "snapshot", "restore", file, "--skip-hash-check", "--data-dir", t.TempDir())
 	require.Regexp(t, "may be wrong.*CORRUPT.*abc", errs)
+}
+
+// Two restores make members with one ID. Neither may continue the archive of the other.
+func TestRestore_BeginsAHistoryOfItsOwn(t *testing.T) {
+	file, seen := snapshot(t), map[string]bool{"": true}
+	for range 2 {
+		dir := t.TempDir()
+		run(t, 0, "snapshot", "restore", file, "--data-dir", dir)
+		history, err := archive.History(vfs.Default, dir, datadir.HomePath(vfs.Default, dir))
+		require.NoError(t, err)
+		require.NotContains(t, seen, history)
+		seen[history] = true
+	}
 }
