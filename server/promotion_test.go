@@ -1,6 +1,7 @@
 package server
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -56,6 +57,21 @@ func TestMemberPromote_LearnerThatHasJustCaughtUp(t *testing.T) {
 		_, err = call[pb.MemberRemoveResponse](t, conn, "Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: id})
 		require.NoError(t, err)
 	}
+}
+
+// With the vote of a stopped learner, the only other member would have no quorum.
+func TestMemberPromote_RefusesAStoppedLearner(t *testing.T) {
+	t.Parallel()
+	configs := clusterOf(t, 1)
+	first := startAll(t, configs)[0]
+	conn := dial(t, first)
+	putKeys(t, first, slices.Repeat([]string{"k"}, 50)...)
+	id, learner := joined(t, conn, configs, nil)
+	require.NoError(t, learner.Close())
+	require.Eventually(t, func() bool { return first.peers.transport.ActiveSince(id).IsZero() }, time.Minute, time.Millisecond)
+	_, err := call[pb.MemberPromoteResponse](t, conn, "Cluster/MemberPromote", &pb.MemberPromoteRequest{ID: id})
+	require.ErrorContains(t, err, "in sync with leader")
+	putKeys(t, first, "k")
 }
 
 // A follower forwards the promotion of a learner to the leader, also for the user of a

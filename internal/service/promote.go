@@ -164,11 +164,12 @@ const (
 	// readyLook is the time between two checks of a learner's progress.
 	readyLook = 10 * time.Millisecond
 	// longestJudgement limits the wait for a learner's progress if the election timeout is
-	// long.
-	longestJudgement = 3 * time.Second
+	// long. kubeadm gives up a promotion after 2 s.
+	longestJudgement = 1500 * time.Millisecond
 )
 
-// ready checks a learner's published progress.
+// ready checks a learner's published progress, and its connection. A learner that has stopped keeps its progress, and its
+// vote could be missing for a quorum.
 func (s *Service) ready(id uint64) error {
 	raft := s.c.Replica.Status()
 	if !raft.IsLeader {
@@ -188,7 +189,7 @@ func (s *Service) ready(id uint64) error {
 			learner = p.Match
 		}
 	}
-	if own == 0 || float64(learner) < float64(own)*readyShare {
+	if own == 0 || float64(learner) < float64(own)*readyShare || s.c.Peers.ActiveSince(id).IsZero() {
 		return errs.LearnerNotReady
 	}
 	return nil
