@@ -112,8 +112,7 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// leastSilence is the shortest time after which a connection ends if its host acknowledges nothing. A lease with a TTL of 20 s
-// survives that.
+// leastSilence is the shortest time after which a connection ends if its host acknowledges nothing.
 const leastSilence = 10 * time.Second
 
 // silence returns dial.Dialer.Silence. With pings, gRPC sets a limit of its own.

@@ -3,7 +3,9 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -35,10 +37,18 @@ func (m *Member) checkNew(ctx context.Context, members []member.Member, self mem
 		err = askOthers(ctx, client, members, self, func(s said) (time.Duration, error) {
 			r.answered = r.answered || s.cluster == cluster && len(s.members) > 0
 			r.note(s.err)
+			if s.cluster != cluster && slices.ContainsFunc(s.members, func(p peer.Member) bool { return awaits(p, self) }) {
+				return 0, fmt.Errorf("--initial-cluster-state is new, but the cluster at %s has added this member: start it with --initial-cluster-state=existing", s.url)
+			}
 			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
 		})
 		return r, err
 	})
+}
+
+// awaits reports whether p was added to a cluster with the peer URLs of self, and has not started yet.
+func awaits(p peer.Member, self member.Member) bool {
+	return p.Name == "" && slices.ContainsFunc(p.PeerURLs, func(url string) bool { return slices.Contains(self.PeerURLs, url) })
 }
 
 // round is the result of one request to each other member.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/peer"
 )
 
@@ -40,4 +41,18 @@ func TestAskUntilAnswered_WaitsLongerForDNS(t *testing.T) {
 			require.WithinRange(t, time.Now(), began.Add(c.takes), began.Add(c.takes+step+askPause), name)
 		})
 	}
+}
+
+// The member would otherwise store the ID of another cluster, and keep it after the flag was corrected.
+func TestCheckNew_RefusesAMemberThatWasAdded(t *testing.T) {
+	t.Parallel()
+	configs := clusterOf(t, 1)
+	first := start(t, configs[0])
+	c := joins(t, "second", configs)
+	_, err := call[etcdserverpb.MemberAddResponse](t, dial(t, first), "Cluster/MemberAdd", &etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(c.ListenPeerURLs)})
+	require.NoError(t, err)
+	c.InitialClusterState = stateNew
+	require.ErrorContains(t, <-startInBackground(t, c, zap.NewNop()), "start it with --initial-cluster-state=existing")
+	c.InitialClusterState = stateExisting
+	putKeys(t, start(t, c), "k")
 }

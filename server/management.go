@@ -24,6 +24,7 @@ func (p *peers) handler() http.Handler {
 		Members:          func() []peer.Member { return peerMembers(p.m.state.View().Members.Members) },
 		Promote:          p.servePromote,
 		HashKV:           p.serveHash,
+		Position:         p.m.position,
 		DowngradeEnabled: p.serveDowngrade,
 		RenewLease:       p.serveRenew,
 		RenewLeases:      p.serveRenewBatch,

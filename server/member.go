@@ -68,6 +68,7 @@ type Member struct {
 	health    health // for the metrics ports
 	listeners listeners
 	repaired  bool                            // the state came from another member at this start
+	forcedOut []uint64                        // the members that --force-new-cluster has removed at this start
 	archive   atomic.Pointer[archive.Archive] // nil without --archive-dir
 
 	background sync.WaitGroup // the periodic routines and the accept loops
@@ -191,6 +192,9 @@ func (m *Member) start(ctx context.Context) error {
 		return err
 	}
 	if err := m.confirmRepair(ctx); err != nil {
+		return err
+	}
+	if err := m.checkPosition(ctx); err != nil {
 		return err
 	}
 	if err := m.checkInitialHash(ctx); err != nil {

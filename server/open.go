@@ -121,16 +121,8 @@ func (m *Member) openState(ctx context.Context) error {
 	for _, warning := range m.state.Data.Warnings() {
 		m.logger.Warn(warning)
 	}
-	if !c.ForceNewCluster {
-		return nil
-	}
-	gone, err := m.state.ForceNewCluster()
-	if err != nil {
+	if err := m.forceNewCluster(ctx); err != nil {
 		return fmt.Errorf("--force-new-cluster: %w", errors.Join(err, m.state.Data.Log.Close()))
-	}
-	for _, one := range gone {
-		m.logger.Warn("--force-new-cluster: a member was removed; it must not come back with its data",
-			zap.String("member-id", fmt.Sprintf("%x", one.ID)), zap.String("name", one.Name), zap.Strings("peer-urls", one.PeerURLs))
 	}
 	return nil
 }

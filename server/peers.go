@@ -184,8 +184,14 @@ func (p *peers) close() {
 	p.client.Close()
 }
 
-// deliver passes a message of another member to the replica.
-func (p *peers) deliver(m *raftpb.Message) error { return p.m.replica.Deliver(m) }
+// deliver passes a message of another member to the replica. A member that --force-new-cluster has removed may still lead the
+// old cluster, and is connected until that removal is applied. Its messages would stop this member.
+func (p *peers) deliver(m *raftpb.Message) error {
+	if slices.Contains(p.m.forcedOut, m.GetFrom()) {
+		return nil
+	}
+	return p.m.replica.Deliver(m)
+}
 
 // gone is called when another member answers that this one was removed. This member may have
 // been cut off before it could apply its removal. The replica ends, and fails the calls that

@@ -67,6 +67,8 @@ type Management struct {
 	// HashKV returns the hash of the keys up to a revision. errs.Compacted and errs.FutureRev are mapped to
 	// fixed texts (hashTexts).
 	HashKV func(ctx context.Context, revision int64) (Hash, error)
+	// Position returns the position of this member.
+	Position func() Position
 	// DowngradeEnabled reports whether a downgrade is under way. It is a linearizable read.
 	DowngradeEnabled func(ctx context.Context) (bool, error)
 	// RenewLease renews a lease and returns its TTL in seconds. LeaseTimeToLive returns its remaining time. Both
@@ -96,6 +98,8 @@ func (m Management) Handler() http.Handler {
 			m.servePromote(w, r, strings.TrimPrefix(p, "/members/promote/"))
 		case p == "/members/hashkv":
 			m.serveHash(w, r)
+		case p == pathPosition:
+			m.servePosition(w, r)
 		case p == pathState:
 			m.serveState(w, r)
 		case p == pathLeases:
