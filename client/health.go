@@ -16,6 +16,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/healthpb"
+	"etcd.alt/internal/recipe"
 )
 
 const (
@@ -122,7 +123,7 @@ func (c *Client) try(ctx context.Context, m method) *attempt {
 // check probes the member of an unanswered call. If the member is unhealthy, check marks it doubtful. It then cancels
 // the attempt of a read, so that the read is retried, but not while all members are silent. If the member is healthy,
 // check runs again when the call has waited twice as long, because a partitioned member still reports a leader for an
-// election timeout.
+// election timeout. A write with recipe.WithFailover is canceled like a read.
 func (a *attempt) check() {
 	h := a.route.taken.Load()
 	well := h == nil || isWell(a.ctx, a.c.conn, h, !a.m.local)
@@ -136,7 +137,7 @@ func (a *attempt) check() {
 	}
 	a.c.doubt(h)
 	switch {
-	case !a.m.reads || a.state.Load() != attemptPending:
+	case !a.m.reads && !recipe.HasFailover(a.ctx), a.state.Load() != attemptPending:
 	case a.c.members.allSilent(): // the client's own link may be slow, and each new attempt would wait as long
 		time.AfterFunc(leastPatience, func() { a.c.tasks.Go(a.check) })
 	case a.state.CompareAndSwap(attemptPending, attemptSilent):

@@ -11,6 +11,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
+	"etcd.alt/internal/recipe"
 )
 
 // retryPause is the time between two attempts while members are unavailable.
@@ -35,10 +36,10 @@ type change struct {
 func (c change) selects(e *client.Event) bool { return c.matters == nil || c.matters(e) }
 
 // follow calls the function try until that returns done. Between calls it waits for the change
-// that try returned. It also retries after an Unavailable error, so the
+// that try returned. It also retries after an Unavailable error, and if a member is silent. So the
 // writes of try must be idempotent. It returns ErrSessionExpired if the session ends.
 func (s *Session) follow(ctx context.Context, try func(context.Context) (done bool, awaited change, err error)) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(recipe.WithFailover(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(s.alive, func() { cancel(ErrSessionExpired) })()
 	for {
