@@ -126,3 +126,41 @@ func refusesDeletions(n int) func(*received) error {
 		return c.ctx.Err()
 	}
 }
+
+// The first read of a key is sent as a transaction. It leaves a member that hangs, like any other read.
+func TestLeasing_AReadLeavesAMemberThatHangs(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var hangs atomic.Bool
+		a := startNear(t, func(c *received) error {
+			if hangs.Load() {
+				<-c.ctx.Done()
+				return c.ctx.Err()
+			}
+			return grantsKeys(c)
+		})
+		b := startNear(t, grantsKeys)
+		c, release := connectTo(t, Config{Endpoints: []string{a.address, b.address}}).LeasingFor("leases/", 60)
+		defer release()
+		time.Sleep(time.Second) // the lease is granted
+		hangs.Store(true)
+		for i := 0; a.count(methodTxn) == 0; i++ {
+			_, err := c.Get(within(t, 10*time.Second), strconv.Itoa(i))
+			require.NoError(t, err)
+		}
+	})
+}
+
+// grantsKeys is a handler that lets a client of Leasing cache any key, at revision 20. Ranges have revision 15.
+func grantsKeys(c *received) error {
+	switch c.method {
+	case methodTxn.path:
+		read := &etcdserverpb.ResponseOp_ResponseRange{ResponseRange: &GetResponse{Kvs: []*KeyValue{{Key: []byte("k")}}}}
+		return c.stream.SendMsg(&TxnResponse{Header: header(20), Succeeded: true, Responses: []*etcdserverpb.ResponseOp{{Response: read}}})
+	case methodWatch.path:
+		<-c.ctx.Done()
+		return c.ctx.Err()
+	case methodHealth, methodRange.path:
+		return well(15)(c)
+	}
+	return refusesDeletions(0)(c)
+}

@@ -8,6 +8,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
+	"etcd.alt/internal/recipe"
 )
 
 // get reads one key.
@@ -96,7 +97,8 @@ func (l *leasing) acquire(ctx context.Context, c *Client, one *leased, req *etcd
 	exists := created(req.Key, nil, 0)
 	exists.Result = etcdserverpb.Compare_GREATER
 	read := reading(req.Key, nil)
-	res, err := call[TxnResponse](ctx, c, methodTxn, &etcdserverpb.TxnRequest{
+	// If the transaction is applied late, the next write of the key, or this client's next read, frees the leasing key.
+	res, err := call[TxnResponse](recipe.WithFailover(ctx), c, methodTxn, &etcdserverpb.TxnRequest{
 		Compare: []*etcdserverpb.Compare{
 			created(name, nil, 0), exists,
 			{Key: req.Key, Target: etcdserverpb.Compare_LEASE, TargetUnion: &etcdserverpb.Compare_Lease{}},
