@@ -167,6 +167,7 @@ func (c *Client) GetStream(ctx context.Context, key string, options ...OpOption)
 		m.local = op.has(optSerializable)
 		stream, part, err := openStream[etcdserverpb.RangeStreamResponse](ctx, c, m, c.enter(op.toRange()))
 		for ; err == nil; part, err = receive[etcdserverpb.RangeStreamResponse](ctx, stream) {
+			c.order.note(part.GetRangeResponse().GetHeader().GetRevision())
 			c.leave(part.GetRangeResponse())
 			if !yield(part.GetRangeResponse(), nil) {
 				return

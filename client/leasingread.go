@@ -15,6 +15,7 @@ import (
 func (l *leasing) get(ctx context.Context, c *Client, m method, req *etcdserverpb.RangeRequest) (*GetResponse, error) {
 	one, res := l.cached(string(req.Key), req, time.Now())
 	if res != nil {
+		c.order.note(res.Header.GetRevision()) // another client may have cached the value
 		return res, nil
 	}
 	if one != nil && one.created == 0 {

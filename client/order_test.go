@@ -50,3 +50,47 @@ func TestOrdered_ReadsNeverGoBack(t *testing.T) {
 		require.ErrorContains(t, err, "the member is behind an answer that this client has seen")
 	})
 }
+
+// After each of these calls the client has seen revision 20, so it accepts no range at revision 15.
+func TestOrdered_RecordsTheRevisionOfAllAnswers(t *testing.T) {
+	for name, see := range map[string]func(*testing.T, *Client) *Client{
+		"the transaction of a lock": func(t *testing.T, c *Client) *Client {
+			c = c.Ordered()
+			_, err := c.Recipes(nil).Txn(t.Context(), &etcdserverpb.TxnRequest{})
+			require.NoError(t, err)
+			return c
+		},
+		"a list in parts": func(t *testing.T, c *Client) *Client {
+			c = c.Ordered()
+			for _, err := range c.GetStream(t.Context(), "k") {
+				require.NoError(t, err)
+			}
+			return c
+		},
+		"a cached key": func(t *testing.T, c *Client) *Client {
+			c, release := c.LeasingFor("leases/", 60)
+			t.Cleanup(release)
+			time.Sleep(time.Second) // the lease is granted
+			ordered := c.Ordered()
+			for _, c := range []*Client{c, ordered} {
+				_, err := c.Get(t.Context(), "k")
+				require.NoError(t, err)
+			}
+			return ordered
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				f := startNear(t, func(c *received) error {
+					if c.method == methodRangeStream.path {
+						return c.stream.SendMsg(&etcdserverpb.RangeStreamResponse{RangeResponse: &GetResponse{Header: header(20)}})
+					}
+					return grantsKeys(c)
+				})
+				c := see(t, connectTo(t, Config{Endpoints: []string{f.address}}))
+				_, err := c.Get(within(t, 2*time.Second), "k", WithPrefix(), WithSerializable())
+				require.ErrorContains(t, err, "the member is behind an answer that this client has seen")
+			})
+		})
+	}
+}

@@ -50,6 +50,7 @@ func (r recipes) Txn(ctx context.Context, req *etcdserverpb.TxnRequest) (*etcdse
 	if err != nil {
 		return nil, err
 	}
+	r.c.order.note(res.Header.GetRevision())
 	r.c.leave(res)
 	return res, nil
 }
