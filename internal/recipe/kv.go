@@ -266,12 +266,14 @@ func acquire(ctx context.Context, kv KV, t Ticket, expired error) (*place, error
 		if t.Behind != nil {
 			blocking = t.Behind
 		}
-		err = t.whileAlive(ctx, expired, func(ctx context.Context) error { return awaitTurn(ctx, kv, blocking, at.created) })
 		var value []byte
 		queued := false
-		if err == nil {
-			value, queued, err = stillQueued(ctx, kv, at)
-		}
+		err = t.whileAlive(ctx, expired, func(ctx context.Context) (err error) {
+			if err = awaitTurn(ctx, kv, blocking, at.created); err == nil {
+				value, queued, err = stillQueued(ctx, kv, at)
+			}
+			return err
+		})
 		switch {
 		case err != nil:
 			if t.Late == nil {

@@ -423,3 +423,29 @@ func TestLock_CleanUpCanBeAwaited(t *testing.T) {
 		require.Equal(t, int64(3), n.revision, "the key was put and deleted")
 	})
 }
+
+// unreadable is a cluster that does not answer reads of single keys.
+type unreadable struct{ *naive }
+
+func (u unreadable) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
+	if len(r.RangeEnd) == 0 {
+		<-ctx.Done()
+	}
+	return u.naive.Range(ctx, r)
+}
+
+// The cluster becomes unreachable between the end of the wait and the read of the call's own key.
+func TestLock_EndsWithItsSessionAfterTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNaive(t)
+		o, err := Lock(t.Context(), n, Ticket{Name: name, Lease: 1})
+		require.NoError(t, err)
+		time.AfterFunc(time.Second, func() { _, _ = Unlock(t.Context(), n, o.Key) })
+		session, end := context.WithTimeout(t.Context(), time.Minute)
+		defer end()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_, err = Lock(ctx, unreadable{n}, Ticket{Name: name, Lease: 2, Session: session})
+		require.ErrorIs(t, err, ErrSessionExpired)
+	})
+}
