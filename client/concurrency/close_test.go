@@ -113,3 +113,12 @@ func TestSession_EndsItsWaitingCalls(t *testing.T) {
 	require.ErrorIs(t, <-locked, concurrency.ErrSessionExpired)
 	require.ErrorIs(t, <-elected, recipe.ErrCampaignExpired)
 }
+
+// The session ends before the key of a call is written.
+func TestSession_ReportsItsEndToCallsWithoutAKey(t *testing.T) {
+	s := session(t, connect(t, open(t)))
+	s.Orphan()
+	require.ErrorIs(t, concurrency.NewMutex(s, "lock").Lock(within(t)), concurrency.ErrSessionExpired)
+	require.ErrorIs(t, concurrency.NewMutex(s, "lock").TryLock(within(t)), concurrency.ErrSessionExpired)
+	require.ErrorIs(t, concurrency.NewElection(s, "election").Campaign(within(t), "v"), concurrency.ErrCampaignExpired)
+}

@@ -55,7 +55,7 @@ func (e *Election) Campaign(ctx context.Context, value string) error {
 			e.s.forget(e.user)
 			e.won = nil
 		}
-		return errors.Join(err, e.s.unuse(u))
+		return errors.Join(asExpired(err, ErrCampaignExpired), e.s.unuse(u))
 	}
 	e.s.forget(e.user) // of an earlier Campaign
 	e.s.noteWon(u, won.Revision)

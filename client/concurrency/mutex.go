@@ -55,7 +55,7 @@ func (m *Mutex) get(ctx context.Context, get func(context.Context, recipe.KV, re
 			m.s.forget(m.user)
 			m.held = nil
 		}
-		return errors.Join(err, m.s.unuse(u))
+		return errors.Join(asExpired(err, ErrSessionExpired), m.s.unuse(u))
 	}
 	m.s.forget(m.user) // of an earlier call
 	m.held, m.user = o, u

@@ -2,10 +2,12 @@ package concurrency
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/client"
 	"etcd.alt/internal/recipe"
 )
@@ -36,6 +38,15 @@ func (s *Session) ticket(name, value string) recipe.Ticket {
 		Name: []byte(name), Lease: int64(s.lease), Value: []byte(value), Go: func(do func()) { s.tasks.Go(do) }, Session: s.alive,
 		Late: func() { _ = s.releaseKey(s.alive, name) }, // the call has returned, so the error is dropped
 	}
+}
+
+// asExpired wraps expired around an errs.LeaseNotFound, and returns other errors unchanged. A recipe returns
+// errs.LeaseNotFound if the session ends before the key is written.
+func asExpired(err, expired error) error {
+	if errors.Is(err, errs.LeaseNotFound) {
+		return fmt.Errorf("%w: %w", expired, err)
+	}
+	return err
 }
 
 // queueing returns the recipe.KV for calls that write the session's key for a name. It starts a
