@@ -143,11 +143,16 @@ func (k *keeper) halt() {
 	}
 }
 
+// loginPause is the time between two logins for the leases, after maxLogins have not helped. The user may have been deleted
+// in order to be added again.
+const loginPause = 3 * time.Second
+
 // routineKeep keeps leases alive until there are none.
 func (k *keeper) routineKeep(c *Client) {
 	var routines sync.WaitGroup
 	defer routines.Wait()
 	ctx, pause, logins := withOwnTurn(context.Background()), firstPause, 0
+	var loggedIn time.Time // the end of the last attempt
 	for !k.over() {
 		token := c.auth.current()
 		some, err := k.follow(ctx, c, token, &routines)
@@ -160,13 +165,14 @@ func (k *keeper) routineKeep(c *Client) {
 		case errors.Is(err, ErrClosed):
 			k.halt()
 			continue
-		case needsLogin(token, err) && c.auth.renewable() && logins < maxLogins:
+		case needsLogin(token, err) && c.auth.renewable() && (logins < maxLogins || time.Since(loggedIn) >= loginPause):
 			k.meanwhile(func() {
 				ctx, cancel := context.WithTimeout(context.Background(), c.config.DialTimeout)
 				defer cancel()
 				err = c.logIn(ctx, token)
 			})
-			if err == nil || errors.Is(err, errs.AuthFailed) { // other failures may pass before the leases end
+			loggedIn = time.Now()
+			if err == nil || errors.Is(err, errs.AuthFailed) { // other failures need no hash of the password
 				logins++
 			}
 			if err == nil {

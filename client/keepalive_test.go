@@ -365,9 +365,9 @@ func TestATokenThatIsRefusedForEver(t *testing.T) {
 	})
 }
 
-// The token has expired, and logins fail for a minute. Only a wrong password ends the attempts.
+// The token has expired, and logins fail for a minute. A wrong password only slows the attempts down.
 func TestKeepAlive_OutlastsFailedLogins(t *testing.T) {
-	for refusal, survives := range map[error]bool{errs.Timeout: true, errs.TooManyRequests: true, errs.AuthFailed: false} {
+	for _, refusal := range []error{errs.Timeout, errs.TooManyRequests, errs.AuthFailed} {
 		bubble.Test(t, func(t *testing.T) {
 			began := time.Now()
 			var tokens atomic.Int64
@@ -388,7 +388,10 @@ func TestKeepAlive_OutlastsFailedLogins(t *testing.T) {
 			out, err := c.KeepAlive(t.Context(), 1, WithGranted(began, 120))
 			require.NoError(t, err)
 			_, renewed := <-out
-			require.Equal(t, survives, renewed, refusal)
+			require.True(t, renewed, refusal)
+			if refusal == errs.AuthFailed {
+				require.Less(t, f.count(methodAuthenticate), 30)
+			}
 		})
 	}
 }
