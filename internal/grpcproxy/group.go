@@ -283,9 +283,11 @@ func (g *group) endLocked(w *watcher, last *response) {
 	default:
 		g.pushLocked(w.stream, w.id, last)
 		g.removeLocked(w)
-		if strings.HasSuffix(last.reason, errs.PermissionDenied.Error()) {
-			w.stream.revoked = true
-			w.stream.endIfUselessLocked()
+		for _, why := range [...]*errs.Error{errs.PermissionDenied, errs.UserEmpty, errs.InvalidAuthToken} { // the last two follow auth enable
+			if strings.HasSuffix(last.reason, why.Error()) {
+				w.stream.revoked = why
+				w.stream.endIfUselessLocked()
+			}
 		}
 	}
 }
@@ -301,8 +303,8 @@ func (g *group) halfClose(cs *clientStream) {
 // endIfUselessLocked fails a stream that can never send an event again because of a lost permission, as a member does.
 // Some clients of the gateway ignore the cancellation of a watcher.
 func (cs *clientStream) endIfUselessLocked() {
-	if cs.halfClosed && cs.revoked && len(cs.watchers) == 0 {
-		cs.end(status.Error(errs.Status(errs.PermissionDenied)))
+	if cs.halfClosed && cs.revoked != nil && len(cs.watchers) == 0 {
+		cs.end(status.Error(errs.Status(cs.revoked)))
 	}
 }
 

@@ -192,6 +192,17 @@ func TestWatch_HalfClosedStreamFailsWithItsLastPermission(t *testing.T) {
 	require.True(t, open.next().Created, "the other stream takes more requests")
 }
 
+func TestWatch_HalfClosedStreamFailsWhenAuthIsEnabled(t *testing.T) {
+	r := newRig(t)
+	closed := r.watch("")
+	closed.create(watchOf("k"))
+	require.NoError(t, closed.CloseSend())
+	r.withUsers()
+
+	require.True(t, closed.next().Canceled)
+	require.ErrorContains(t, closed.RecvMsg(&pb.WatchResponse{}), "user name is empty")
+}
+
 // The member's answers are one request behind, as on a busy stream.
 func TestWatch_LaterProgressRequestsDelayNoEarlierOne(t *testing.T) {
 	streams := make(chan grpc.ServerStream, 1)

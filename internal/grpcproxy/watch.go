@@ -113,16 +113,15 @@ type clientStream struct {
 	why    error
 
 	// All below is guarded by group.mu.
-	watchers  map[int64]*watcher
-	nextID    int64
-	order     []*watcher // those without an answer to their request, in the order of the requests
-	apart     int        // number of watchers that are not attached to a shared watch
-	askedAt   int64      // the revision that the next progress response must reach
-	askedLast int64      // the revision at the newest progress request
-	touched   bool       // the stream has responses that group.unlock must flush
-	// halfClosed means that the client sends no more requests. revoked means that the member has ended a watcher for
-	// a lost permission.
-	halfClosed, revoked bool
+	watchers   map[int64]*watcher
+	nextID     int64
+	order      []*watcher // those without an answer to their request, in the order of the requests
+	apart      int        // number of watchers that are not attached to a shared watch
+	askedAt    int64      // the revision that the next progress response must reach
+	askedLast  int64      // the revision at the newest progress request
+	touched    bool       // the stream has responses that group.unlock must flush
+	halfClosed bool       // the client sends no more requests
+	revoked    error      // the reason, if the member has ended a watcher for a lost permission
 	// answered is closed and reset when order is empty. It is nil unless awaitAnswers has set it.
 	answered chan struct{}
 }
