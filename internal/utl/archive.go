@@ -129,8 +129,8 @@ func memberArchive(dir string) (string, error) {
 	var list strings.Builder
 	for _, member := range members {
 		list.WriteString("\n  " + member)
-		if since := archivedSince(member); !since.IsZero() {
-			list.WriteString(", since " + since.UTC().Format(time.RFC3339))
+		if made := baseTimes(member); len(made) > 0 {
+			fmt.Fprintf(&list, ", since %s, last snapshot %s", made[0].Format(time.RFC3339), made[len(made)-1].Format(time.RFC3339))
 		}
 	}
 	return "", fmt.Errorf("--archive %s has %d archives: name one of them%s", dir, len(members), &list)
@@ -141,18 +141,16 @@ func isArchiveFile(e os.DirEntry) bool {
 	return !e.IsDir() && (strings.HasPrefix(e.Name(), "base-") || strings.HasPrefix(e.Name(), "entries-"))
 }
 
-// archivedSince returns the time of the oldest base snapshot in the archive of a member, or the zero time if there is
-// none. It reads only the file names.
-func archivedSince(dir string) (oldest time.Time) {
+// baseTimes returns the times of the base snapshots in the archive of a member, in ascending order. It reads only the file names.
+func baseTimes(dir string) (made []time.Time) {
 	entries, _ := os.ReadDir(dir) // a restore of this archive reports the error
 	for _, e := range entries {
 		var index, revision, seconds int64
 		if n, _ := fmt.Sscanf(e.Name(), "base-%x-%d-%d.db", &index, &revision, &seconds); n < 3 || filepath.Ext(e.Name()) != ".db" {
 			continue // not a base snapshot, or an incomplete one
 		}
-		if made := time.Unix(seconds, 0); oldest.IsZero() || made.Before(oldest) {
-			oldest = made
-		}
+		made = append(made, time.Unix(seconds, 0).UTC())
 	}
-	return oldest
+	slices.SortFunc(made, time.Time.Compare)
+	return made
 }

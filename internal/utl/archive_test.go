@@ -29,7 +29,7 @@ func TestArchive_ListsThoseOfSeveralMembers(t *testing.T) {
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
 		require.NoError(t, os.WriteFile(path, nil, 0o600))
 	}
-	require.Contains(t, restore(), "name one of them\n  "+dir+"/aa, since 1970-01-12T13:46:40Z\n  "+dir+"/bb\n")
+	require.Contains(t, restore(), "name one of them\n  "+dir+"/aa, since 1970-01-12T13:46:40Z, last snapshot 1970-01-24T03:33:20Z\n  "+dir+"/bb\n")
 	require.NoDirExists(t, data)
 }
 
