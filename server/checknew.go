@@ -37,8 +37,8 @@ func (m *Member) checkNew(ctx context.Context, members []member.Member, self mem
 		err = askOthers(ctx, client, members, self, func(s said) (time.Duration, error) {
 			r.answered = r.answered || s.cluster == cluster && len(s.members) > 0
 			r.note(s.err)
-			if s.cluster != cluster && slices.ContainsFunc(s.members, func(p peer.Member) bool { return awaits(p, self) }) {
-				return 0, fmt.Errorf("--initial-cluster-state is new, but the cluster at %s has added this member: start it with --initial-cluster-state=existing", s.url)
+			if err := checkFounder(s, cluster, self); err != nil {
+				return 0, err
 			}
 			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
 		})
@@ -46,9 +46,22 @@ func (m *Member) checkNew(ctx context.Context, members []member.Member, self mem
 	})
 }
 
-// awaits reports whether p was added to a cluster with the peer URLs of self, and has not started yet.
-func awaits(p peer.Member, self member.Member) bool {
-	return p.Name == "" && slices.ContainsFunc(p.PeerURLs, func(url string) bool { return slices.Contains(self.PeerURLs, url) })
+// checkFounder returns an error if a member list shows that self is no first member of the cluster with that ID. Two such
+// members would form an empty cluster beside the existing one.
+func checkFounder(s said, cluster uint64, self member.Member) error {
+	if len(s.members) == 0 || slices.ContainsFunc(s.members, func(p peer.Member) bool { return p.ID == self.ID }) {
+		return nil
+	}
+	added := slices.ContainsFunc(s.members, func(p peer.Member) bool {
+		return p.Name == "" && slices.ContainsFunc(p.PeerURLs, func(url string) bool { return slices.Contains(self.PeerURLs, url) })
+	})
+	switch {
+	case added:
+		return fmt.Errorf("--initial-cluster-state is new, but the cluster at %s has added this member: start it with --initial-cluster-state=existing", s.url)
+	case s.cluster == cluster:
+		return fmt.Errorf("--initial-cluster-state is new, but the cluster at %s has removed this member: add it anew with `etcdctl member add`, and start it with --initial-cluster-state=existing", s.url)
+	}
+	return nil
 }
 
 // round is the result of one request to each other member.

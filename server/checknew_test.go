@@ -56,3 +56,18 @@ func TestCheckNew_RefusesAMemberThatWasAdded(t *testing.T) {
 	c.InitialClusterState = stateExisting
 	putKeys(t, start(t, c), "k")
 }
+
+// After --force-new-cluster at the first member, the others start empty with their old flags.
+func TestCheckNew_RefusesAMemberThatWasRemoved(t *testing.T) {
+	t.Parallel()
+	configs := clusterOf(t, 3)
+	for _, m := range startAll(t, configs) {
+		require.NoError(t, m.Close())
+	}
+	configs[0].ForceNewCluster = true
+	start(t, configs[0])
+	for _, c := range configs[1:] {
+		c.DataDir = t.TempDir()
+		require.ErrorContains(t, <-startInBackground(t, c, zap.NewNop()), "has removed this member: add it anew")
+	}
+}

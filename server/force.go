@@ -23,6 +23,7 @@ func (m *Member) forceNewCluster(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		m.logger.Warn("--force-new-cluster is set: remove it before members are added")
 		for _, one := range gone {
 			m.forcedOut = append(m.forcedOut, one.ID)
 			m.logger.Warn("--force-new-cluster: a member was removed; it must not come back with its data",

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,6 +16,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"etcd.alt/internal/peer"
 	"etcd.alt/internal/utl"
 )
 
@@ -93,4 +97,28 @@ func TestRestore_AnEmptyMemberDoesNotServe(t *testing.T) {
 	require.ErrorContains(t, err, "this member has revision 1 at entry")
 	require.NoError(t, <-first)
 	require.NoError(t, <-second)
+}
+
+// A member without the revision of the leader must not count as one that lags.
+func TestCorruptionCheck_FindsAnotherRevisionAtTheSameEntry(t *testing.T) {
+	t.Parallel()
+	members := startAll(t, steadyClusterOf(t, 3))
+	putKeys(t, members[0], "a")
+	i := leaderOf(t, members)
+	lead, other := members[i], members[(i+1)%3]
+	own := lead.position()
+	page := &http.Server{Handler: peer.Management{
+		ClusterID: lead.state.Data.Identity.ClusterID,
+		Position:  func() peer.Position { return peer.Position{Applied: own.Applied + 1, Revision: 0} },
+	}.Handler()}
+	require.NoError(t, other.Close())
+	l, err := net.Listen("tcp", other.config.ListenPeerURLs[0].Host)
+	require.NoError(t, err)
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer page.Close()
+	serving.Go(func() { _ = page.Serve(l) })
+
+	lead.checkHash(t.Context(), 0)
+	require.Equal(t, []uint64{other.state.Data.Identity.MemberID}, corruptMembers(lead))
 }
