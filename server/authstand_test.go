@@ -22,6 +22,7 @@ import (
 
 	"etcd.alt/api/authpb"
 	"etcd.alt/api/electionpb"
+	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/lockpb"
 	"etcd.alt/internal/auth"
@@ -344,6 +345,16 @@ func TestLock_WaitsOnWhenAuthIsDisabled(t *testing.T) {
 	must[pb.AuthDisableResponse](root, "Auth/AuthDisable", &pb.AuthDisableRequest{})
 	must[lockpb.UnlockResponse](somebody{t, root.conn, ""}, "/v3lockpb.Lock/Unlock", &lockpb.UnlockRequest{Key: held.Key})
 	require.NoError(t, <-done)
+}
+
+// Clients log in again only after the exact text.
+func TestLock_FailsWithAPlainErrorWhenAuthIsEnabled(t *testing.T) {
+	_, alice, root := aliceAndRoot(t, "simple")
+	must[pb.AuthDisableResponse](root, "Auth/AuthDisable", &pb.AuthDisableRequest{})
+	anon := somebody{t, root.conn, ""}
+	_, done := waitsForALock(anon, alice)
+	must[pb.AuthEnableResponse](anon, "Auth/AuthEnable", &pb.AuthEnableRequest{})
+	require.Equal(t, errs.InvalidAuthToken.Error(), status.Convert(<-done).Message())
 }
 
 // Connections that are idle while users change keep no old users and permissions in

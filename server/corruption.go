@@ -186,8 +186,6 @@ type otherHash struct {
 	id    uint64
 	hash  uint32
 	known bool // hash was received and is comparable with this member's
-	// contradiction is the result of askPosition. If it is not empty, hash is made up, and differs from this member's.
-	contradiction string
 }
 
 // suspects returns the members with a hash that differs from the majority's. Without a majority it
@@ -334,8 +332,6 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 			m.logger.Debug("cannot compare the hash of a compaction", zap.String("member-id", hex(o.id)), zap.Int64("revision", own.Revision))
 		case !o.known:
 			m.logger.Warn("cannot compare the hash of a member", zap.String("member-id", hex(o.id)), zap.Strings("peer-urls", ask[i].PeerURLs), zap.Int64("revision", own.Revision))
-		case o.contradiction != "":
-			m.logger.Error("found different revisions", zap.String("member-id", hex(o.id)), zap.String("revisions", o.contradiction))
 		case o.hash != own.Hash:
 			m.logger.Error("found different hash values", zap.String("member-id", hex(o.id)), zap.Int64("revision", own.Revision),
 				zap.Int64("compact-revision", own.Compacted), zap.Uint32("local-hash", own.Hash), zap.Uint32("remote-hash", o.hash))
@@ -349,14 +345,10 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 func (m *Member) askHashes(ctx context.Context, own mvcc.Hash, ask []member.Member, others []otherHash) bool {
 	answers := make(chan bool, len(ask))
 	for i, one := range ask {
-		o := &others[i]
+		others[i].known = false
 		go func() {
-			if o.contradiction, _ = m.askPosition(ctx, one); o.contradiction != "" {
-				o.hash, o.known = ^own.Hash, true // the member may never reach the revision
-			} else {
-				o.hash, o.known = m.askHash(ctx, own, one)
-			}
-			answers <- o.known
+			others[i].hash, others[i].known = m.askHash(ctx, own, one)
+			answers <- others[i].known
 		}()
 	}
 	all := true

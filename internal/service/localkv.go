@@ -243,14 +243,22 @@ func (w *localWatch) Next(ctx context.Context) (*etcdserverpb.WatchResponse, err
 		switch {
 		case res.Canceled && res.CompactRevision != 0:
 			return nil, errs.Compacted
-		case res.Canceled && res.CancelReason == toStatus(errs.PermissionDenied).Error():
-			return nil, errs.PermissionDenied
 		case res.Canceled:
-			return nil, errors.New(res.CancelReason)
+			return nil, cancelError(res.CancelReason)
 		case len(res.Events) > 0:
 			return res, nil
 		}
 	}
+}
+
+// cancelError returns the error that the reason for the end of a watcher describes.
+func cancelError(reason string) error {
+	for _, err := range [...]error{errs.PermissionDenied, errs.InvalidAuthToken, errs.UserEmpty} {
+		if reason == toStatus(err).Error() {
+			return err
+		}
+	}
+	return errors.New(reason)
 }
 
 // take returns the first waiting response, nil for none.
