@@ -326,8 +326,12 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 	if err := ctx.Err(); err != nil {
 		return own, others, err
 	}
+	found := m.askIncomparable(ctx, ask, others)
+	markContradicting(own.Hash, others, found)
 	for i, o := range others {
 		switch {
+		case found[o.id].contradiction != "":
+			m.logger.Error("found different revisions", zap.String("member-id", hex(o.id)), zap.String("revisions", found[o.id].contradiction))
 		case !o.known && revision != 0:
 			m.logger.Debug("cannot compare the hash of a compaction", zap.String("member-id", hex(o.id)), zap.Int64("revision", own.Revision))
 		case !o.known:

@@ -46,9 +46,9 @@ func (m *Member) refuseForgottenForce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	voters := slices.DeleteFunc(slices.Clone(members.Members), func(one member.Member) bool { return one.Learner })
-	running, err := m.countRunning(ctx, voters)
-	if err == nil && 2*running > len(voters) {
+	all := voters(members, m.state.Data.Identity.MemberID)
+	running, err := m.countRunning(ctx, all)
+	if err == nil && 2*running > len(all) {
 		return errors.New("the last start had this flag, too, and a majority of the cluster runs without this member: remove the flag; to remove these members and lose their newest writes, stop them first")
 	}
 	return err

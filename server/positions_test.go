@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/internal/peer"
 	"etcd.alt/internal/utl"
 )
@@ -99,17 +101,21 @@ func TestRestore_AnEmptyMemberDoesNotServe(t *testing.T) {
 	require.NoError(t, <-second)
 }
 
-// A member without the revision of the leader must not count as one that lags.
+// The hash of the member cannot be compared. Its revision shows that it does not merely lag.
 func TestCorruptionCheck_FindsAnotherRevisionAtTheSameEntry(t *testing.T) {
 	t.Parallel()
 	members := startAll(t, steadyClusterOf(t, 3))
 	putKeys(t, members[0], "a")
 	i := leaderOf(t, members)
 	lead, other := members[i], members[(i+1)%3]
-	own := lead.position()
+	var answering atomic.Uint64
+	applied := lead.position().Applied
 	page := &http.Server{Handler: peer.Management{
 		ClusterID: lead.state.Data.Identity.ClusterID,
-		Position:  func() peer.Position { return peer.Position{Applied: own.Applied + 1, Revision: 0} },
+		Position: func() peer.Position {
+			return peer.Position{Member: answering.Load(), Applied: applied + 1, Revision: 0}
+		},
+		HashKV: func(context.Context, int64) (peer.Hash, error) { return peer.Hash{}, errs.Compacted },
 	}.Handler()}
 	require.NoError(t, other.Close())
 	l, err := net.Listen("tcp", other.config.ListenPeerURLs[0].Host)
@@ -120,5 +126,32 @@ func TestCorruptionCheck_FindsAnotherRevisionAtTheSameEntry(t *testing.T) {
 	serving.Go(func() { _ = page.Serve(l) })
 
 	lead.checkHash(t.Context(), 0)
-	require.Equal(t, []uint64{other.state.Data.Identity.MemberID}, corruptMembers(lead))
+	require.Empty(t, corruptMembers(lead), "a member with another ID has the address")
+
+	answering.Store(other.state.Data.Identity.MemberID)
+	require.Eventually(t, func() bool { // a request may time out on a busy machine
+		lead.checkHash(t.Context(), 0)
+		return len(corruptMembers(lead)) > 0
+	}, time.Minute, 10*time.Millisecond)
+	require.Equal(t, []uint64{answering.Load()}, corruptMembers(lead))
+}
+
+func TestCorruptionCheck_AccusesByRevisionsOnlyWithAMajority(t *testing.T) {
+	at := func(revision int64) verdict {
+		return verdict{peer.Position{Applied: 10, Revision: revision}, "differs"}
+	}
+	for name, c := range map[string]struct {
+		others []otherHash
+		found  verdicts
+		want   []uint64
+	}{
+		"one member differs":             {otherHashes(7, 0), verdicts{3: at(1)}, []uint64{3}},
+		"this member differs":            {otherHashes(0, 0), verdicts{2: at(1), 3: at(1)}, []uint64{1}},
+		"all differ":                     {otherHashes(0, 0), verdicts{2: at(1), 3: at(2)}, nil},
+		"the third member is unknown":    {otherHashes(0, 0), verdicts{2: at(1)}, nil},
+		"a fitting position is no proof": {otherHashes(0, 0), verdicts{2: at(1), 3: {}}, nil},
+	} {
+		markContradicting(7, c.others, c.found)
+		require.Equal(t, c.want, suspects(1, 7, c.others), name)
+	}
 }

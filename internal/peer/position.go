@@ -11,6 +11,7 @@ const pathPosition = "/members/position"
 
 // Position is the last entry that a member has applied, and its revision after that entry.
 type Position struct {
+	Member   uint64 `json:"id"`
 	Applied  uint64 `json:"applied"`
 	Revision int64  `json:"revision"`
 }
