@@ -25,7 +25,7 @@ func (m *Member) startArchive() error {
 		return nil
 	}
 	data := m.state.Data
-	repair, err := archive.History(m.fs, c.directory(), datadir.HomePath(m.fs, c.directory()))
+	history, err := archive.History(m.fs, c.directory(), datadir.HomePath(m.fs, c.directory()))
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (m *Member) startArchive() error {
 		Settings:  archive.Settings{MaxLearners: int(c.MaxLearners), MinTTL: c.minTTL()},
 		Base:      m.archiveBase,
 		Now:       time.Now,
-		Repair:    repair,
+		History:   history,
 		Logger:    m.logger,
 	}, data.Recovered.Entries, data.Applied.Index))
 	return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // RepairFile holds the ID of the last repair of the member's state. There is one in the data directory and one in the
-// archive. If the two IDs differ, the snapshots in the archive may be corrupt.
+// archive, which holds Options.History. If that differs from the member's, the snapshots in the archive may be corrupt or foreign.
 const RepairFile = "repair"
 
 // NoteRepair records in a data directory that its corrupt state is about to be replaced. It must be called before the
@@ -42,7 +42,7 @@ func NoteRestore(fs vfs.FS, home string) error {
 	return syncDir(fs, home)
 }
 
-// History returns Options.Repair for a member: the IDs of its restore and of its last repair.
+// History returns Options.History for a member: the IDs of its restore and of its last repair.
 func History(fs vfs.FS, dataDir, home string) (string, error) {
 	restore, err := readFile(fs, fs.PathJoin(home, restoreFile))
 	if err != nil {

@@ -92,7 +92,7 @@ func (w *Writer) resume() error {
 	if err != nil {
 		return err
 	}
-	repair, err := LastRepair(w.o.FS, w.o.Dir)
+	history, err := LastRepair(w.o.FS, w.o.Dir)
 	if err != nil {
 		return err
 	}
@@ -101,14 +101,14 @@ func (w *Writer) resume() error {
 	case !ours && w.owner.isContested():
 		w.foreign = a.last
 		return errors.Join(w.foreignError(), w.owner.release())
-	case !ours, repair != w.o.Repair && a.last != "":
+	case !ours, history != w.o.History && a.last != "":
 		if err := w.moveAside(); err != nil {
 			return err
 		}
-		a, repair = &inspected{}, ""
+		a, history = &inspected{}, ""
 	}
-	if repair != w.o.Repair { // the folder has no bases or segments yet
-		if err := noteRepair(w.o.FS, w.o.Dir, w.o.Repair); err != nil {
+	if history != w.o.History { // the folder has no bases or segments yet
+		if err := noteRepair(w.o.FS, w.o.Dir, w.o.History); err != nil {
 			return err
 		}
 	}

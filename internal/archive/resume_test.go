@@ -32,7 +32,7 @@ func TestRepair_BeginsAnotherArchive(t *testing.T) {
 			require.NoError(t, err)
 			require.NotEmpty(t, repair)
 			o := h.options(fs)
-			o.Repair = repair
+			o.History = repair
 			w = NewWriter(o, h.log, 1)
 			return w.Write()
 		}

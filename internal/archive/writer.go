@@ -28,9 +28,9 @@ type Options struct {
 	BasePause time.Duration
 	// SegmentBytes is the size above which a new file of entries is begun; 64 MiB if it is 0.
 	SegmentBytes int
-	// Repair identifies the last restore and repair of the state; see History. An archive that predates them
+	// History identifies the last restore and repair of the state; see the function History. An archive that predates them
 	// is moved aside.
-	Repair string
+	History string
 	// Owner identifies this process. If its ID is "", NewWriter uses the result of NewOwner.
 	Owner Owner
 	// Now is the clock.
