@@ -53,14 +53,10 @@ func (m *Member) checkPosition(ctx context.Context) error {
 		if own, _ := members.Get(self); same > different || len(own.ClientURLs) > 0 {
 			return nil
 		}
-		select {
-		case <-time.After(askPause):
-		case <-m.replica.Done():
-			return m.ended()
-		case err := <-m.failed:
+		paused := make(chan struct{})
+		time.AfterFunc(askPause, func() { close(paused) })
+		if err := m.waitReplica(ctx, paused); err != nil {
 			return err
-		case <-ctx.Done():
-			return ctx.Err()
 		}
 	}
 }
