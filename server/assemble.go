@@ -154,6 +154,8 @@ func (m *Member) newService(answers *service.Answers) *service.Service {
 			ElectionTimeout:  c.ElectionTimeout,
 			Budget:           m.watchBudget,
 			Fragment:         int(c.MaxRequestBytes) + messageSlack,
+			KeyRemovals:      m.users.Tokens.KeyRemovals(),
+			EndWithKey:       c.AuthToken.EndWatches,
 		},
 		Version:        version.Server,
 		StorageVersion: version.Storage,

@@ -5,6 +5,7 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/auth"
+	"etcd.alt/internal/auth/token"
 	"etcd.alt/internal/watch"
 )
 
@@ -24,6 +25,8 @@ type WatchAuth struct {
 	seen *auth.Epoch
 	// permissions is the version of the user's permissions at the last check.
 	permissions *auth.Version
+	// token is the result of the last successful check of the caller's token; nil for none.
+	token *token.Token
 }
 
 // NewWatchAuth starts the checks for the watchers of a stream. The caller calls Close when the
@@ -39,6 +42,14 @@ func (g *Guard) NewWatchAuth(who Credential, hub *watch.Stream) *WatchAuth {
 
 // Revoked returns a channel that has the reason after a watcher was cancelled for a lost permission.
 func (st *WatchAuth) Revoked() <-chan error { return st.revoked }
+
+// KeyRemoved reports whether the stream was accepted with a JWT, and its signing key has been removed since. That includes
+// an expired token, because the thief of a key can choose any expiry.
+func (st *WatchAuth) KeyRemoved() bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.token != nil && st.token.KeyRemoved() != nil && st.token.Withdrawn()
+}
 
 // Close ends the checks.
 func (st *WatchAuth) Close() {
@@ -76,7 +87,7 @@ func (st *WatchAuth) Create(r watch.Request) (refused, err error) {
 // subjectLocked returns the user of the stream. It validates the token, and is called for each new
 // watcher, and by a recheck if the user is not known yet. Existing watchers outlive their token.
 func (st *WatchAuth) subjectLocked(users *auth.View) (auth.Subject, error) {
-	by, err := st.g.subjectOf(users, st.who, true)
+	by, err := st.validateLocked(users)
 	if err != nil {
 		return auth.Subject{}, err
 	}
@@ -86,6 +97,19 @@ func (st *WatchAuth) subjectLocked(users *auth.View) (auth.Subject, error) {
 		st.permissions = nil // auth is disabled or the user is unknown; forces a full recheck
 	}
 	return by, nil
+}
+
+// validateLocked is like Guard.subjectOf, and keeps a valid token for KeyRemoved.
+func (st *WatchAuth) validateLocked(users *auth.View) (auth.Subject, error) {
+	if !users.Enabled || !st.who.HasToken() {
+		return st.g.subjectOf(users, st.who, true)
+	}
+	known, err := st.g.validateToken(users, st.who, true)
+	if err != nil {
+		return auth.Subject{}, err
+	}
+	st.token = known.token
+	return known.subject, nil
 }
 
 // recheck ends the watchers that a new auth state does not allow. A deleted user loses its

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -36,6 +37,10 @@ type WatchConfig struct {
 	// Fragment is the size at which responses are split, for watchers that allow it. The
 	// default is 2 MiB.
 	Fragment int
+	// KeyRemovals signals that signing keys of JWTs were removed. It may be nil.
+	KeyRemovals <-chan struct{}
+	// EndWithKey ends the streams with a token of a removed key. Otherwise only their number is logged.
+	EndWithKey bool
 }
 
 func (c WatchConfig) withDefaults() WatchConfig {
@@ -105,7 +110,7 @@ func (w *watches) close() {
 // require one are ended.
 const leaderlessLooks = 3
 
-// routineKeep calls the hub's Tick, and ends streams when the leader is gone or the member
+// routineKeep calls the hub's Tick, and ends streams when the leader is gone, a signing key is removed, or the member
 // stops.
 func (w *watches) routineKeep(s *Service) {
 	began := time.Now()
@@ -125,6 +130,8 @@ func (w *watches) routineKeep(s *Service) {
 			if leaderless >= leaderlessLooks {
 				w.end(errs.NoLeader, func(ws *watchStream) bool { return ws.needsLeader })
 			}
+		case <-w.c.KeyRemovals:
+			w.onKeyRemoval(s.c.Logger)
 		case <-drain:
 			drain = nil
 			w.mu.Lock()
@@ -174,10 +181,37 @@ func (w *watches) end(why error, which func(*watchStream) bool) {
 	}
 }
 
+// errKeyRemoved ends a stream after the signing key of its token was removed. Its code is that of a restart, so that clients
+// log in again and resume their watchers.
+var errKeyRemoved = status.Error(codes.Unavailable, "etcdserver: the signing key of the auth token was removed")
+
+// onKeyRemoval logs the number of streams with a token of a removed key. With EndWithKey it also ends them.
+func (w *watches) onKeyRemoval(logger *zap.Logger) {
+	n := 0
+	w.end(errKeyRemoved, func(ws *watchStream) bool {
+		if !ws.auth.KeyRemoved() {
+			return false
+		}
+		n++
+		return w.c.EndWithKey
+	})
+	switch {
+	case n == 0:
+	case w.c.EndWithKey:
+		logger.Info("ended watch streams with a token of a removed key", zap.Int("streams", n))
+	default:
+		logger.Warn("watch streams with a token of a removed key go on; if the key was stolen, restart the member", zap.Int("streams", n))
+	}
+}
+
 // watch serves Watch.Watch.
 func (s *Service) watch(ctx context.Context, stream *rpc.Stream) error {
 	w := s.watches
 	ws := &watchStream{s: s, rpc: stream, who: s.access.CredentialOf(stream), needsLeader: access.NeedsLeader(stream), ended: make(chan struct{})}
+	ws.hub = w.hub.Open(ws, w.c.Fragment)
+	defer ws.hub.Close()
+	ws.auth = s.access.NewWatchAuth(ws.who, ws.hub)
+	defer ws.auth.Close()
 	w.mu.Lock()
 	if err := w.mu.ended; err != nil {
 		w.mu.Unlock()
@@ -192,10 +226,6 @@ func (s *Service) watch(ctx context.Context, stream *rpc.Stream) error {
 		delete(w.mu.streams, ws)
 		w.mu.Unlock()
 	}()
-	ws.hub = w.hub.Open(ws, w.c.Fragment)
-	defer ws.hub.Close()
-	ws.auth = s.access.NewWatchAuth(ws.who, ws.hub)
-	defer ws.auth.Close()
 	return toStatus(ws.serve(ctx))
 }
 

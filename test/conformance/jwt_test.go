@@ -6,11 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/metadata"
 
 	"etcd.alt/conformance/member"
 )
@@ -75,5 +77,38 @@ func TestJWTInThreeSteps(t *testing.T) {
 			require.Contains(t, string(out), "--auth-token ")
 			require.NoDirExists(t, filepath.Join(dir, "never"))
 		})
+	}
+}
+
+// After the removal of its signing key, the official client logs in again and resumes its watch. A client with only a token of that key cannot.
+func TestJWT_WatchResumesAfterItsKeyIsRemoved(t *testing.T) {
+	secret := filepath.Join(t.TempDir(), "secret")
+	write := func(text string) {
+		require.NoError(t, os.WriteFile(secret+".new", []byte(text), 0o600))
+		require.NoError(t, os.Rename(secret+".new", secret))
+	}
+	write("a secret that gets stolen")
+	m := start(t, "--auth-token", "jwt,sign-method=HS256,end-watches=true,priv-key="+secret)
+	enableAuth(t, connect(t, m))
+	writer, watcher := login(t, nil, "root", "rootpw", m), login(t, nil, "root", "rootpw", m)
+	withToken := metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, tokenOf(t, m, "root", "rootpw"))
+	want := put(t, writer.Client, "k", "v")
+	resumed, stolen := watcher.Watch(t.Context(), "k", clientv3.WithRev(want)), connect(t, m).Watch(withToken, "k", clientv3.WithRev(want))
+	res := told(t, stolen)
+	require.NoError(t, res.Err())
+
+	write("a secret that is new")
+	for deadline := time.Now().Add(30 * time.Second); res.Err() == nil; res = told(t, stolen) {
+		require.True(t, time.Now().Before(deadline), "the watch has outlived its key")
+		put(t, writer.Client, "k", "v")
+	}
+	require.ErrorContains(t, res.Err(), "invalid auth token")
+	for last := put(t, writer.Client, "k", "v"); want <= last; {
+		res = told(t, resumed)
+		require.NoError(t, res.Err())
+		for _, e := range res.Events {
+			require.Equal(t, want, e.Kv.ModRevision)
+			want++
+		}
 	}
 }

@@ -25,6 +25,8 @@ type Config struct {
 	// AnyRevision skips the check of the auth revision for tokens without a fingerprint. It is set by
 	// check-revision=false.
 	AnyRevision bool
+	// EndWatches ends a watch stream when the signing key of its token is removed.
+	EndWatches bool
 
 	text  string
 	older bool // the Config comes from the older flags, in which each option is a flag of its own
@@ -93,14 +95,20 @@ func (c *Config) set(name, value string) (err error) {
 	case "ttl":
 		c.TTL, err = parseTTL(value)
 	case "check-revision":
-		if value != "true" && value != "false" {
-			return fmt.Errorf("check-revision is %q; it must be true or false", value)
-		}
-		c.AnyRevision = value == "false"
+		c.AnyRevision, err = value == "false", checkBool(name, value)
+	case "end-watches":
+		c.EndWatches, err = value == "true", checkBool(name, value)
 	default:
-		return fmt.Errorf("option %q is not known: there are sign-method, pub-key, priv-key, other-secret, ttl, jwks, issuer, audience and check-revision", name)
+		return fmt.Errorf("option %q is not known: there are sign-method, pub-key, priv-key, other-secret, ttl, jwks, issuer, audience, check-revision and end-watches", name)
 	}
 	return err
+}
+
+func checkBool(name, value string) error {
+	if value != "true" && value != "false" {
+		return fmt.Errorf("%s is %q; it must be true or false", name, value)
+	}
+	return nil
 }
 
 func parseTTL(value string) (time.Duration, error) {

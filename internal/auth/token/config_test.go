@@ -60,6 +60,7 @@ func TestParseRefuses(t *testing.T) {
 		"jwt,jwks=a,ttl=10ms":          `ttl is "10ms"`,
 		"jwt,jwks=a,ttl=long":          `ttl is "long"`,
 		"jwt,jwks=a,check-revision=no": `check-revision is "no"; it must be true or false`,
+		"jwt,jwks=a,end-watches=1":     `end-watches is "1"; it must be true or false`,
 		"jwt,sign-method=RS256" + strings.Repeat(",pub-key=a", 17): "there are 17 times pub-key, and 16 at most",
 	} {
 		_, err := Parse(spec)

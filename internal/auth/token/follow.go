@@ -76,7 +76,12 @@ func (p *signed) look() {
 	}
 	set.keep(old)
 	p.set.Store(set)
-	old.end(set) // after Store, so that a caller that sees the ended era finds the new set
+	if old.end(set) { // after Store, so that a caller that sees the ended era finds the new set
+		select {
+		case p.removals <- struct{}{}:
+		default:
+		}
+	}
 	p.logger.Info("reloaded token keys", p.describe(set)...)
 }
 

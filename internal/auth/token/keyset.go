@@ -92,15 +92,18 @@ func (s *keySet) keep(before *keySet) {
 	}
 }
 
-// end marks the era of the set as over, and also the era of each key that is not in the next set.
-func (s *keySet) end(next *keySet) {
+// end marks the era of the set as over, and also the era of each key that is not in the next set. It reports
+// whether there is such a key.
+func (s *keySet) end(next *keySet) (removed bool) {
 	s.era.over.Store(true)
 	for _, k := range s.keys {
 		// If a key is in the set twice, both entries may have the same era.
 		if !slices.ContainsFunc(next.keys, k.same) && !k.era.over.Swap(true) {
 			close(k.era.removed)
+			removed = true
 		}
 	}
+	return removed
 }
 
 // same reports whether two sets accept and sign the same tokens.

@@ -113,10 +113,12 @@ func TestKeys_RemovalWithdrawsATokenFromBeforeARotation(t *testing.T) {
 	writeFile(t, private, pkcs8(next))
 	p.look()
 	require.False(t, held.Withdrawn())
+	require.Empty(t, p.KeyRemovals())
 
 	writeFile(t, public, pkix1(next))
 	p.look()
 	require.True(t, held.Withdrawn())
+	require.Len(t, p.KeyRemovals(), 1)
 	select {
 	case <-held.KeyRemoved():
 	default:

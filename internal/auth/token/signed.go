@@ -19,8 +19,9 @@ type signed struct {
 	now     func() time.Time
 	logger  *zap.Logger
 
-	set     atomic.Pointer[keySet] // the keys in use
-	reasons reasons
+	set      atomic.Pointer[keySet] // the keys in use
+	removals chan struct{}          // capacity 1; see KeyRemovals
+	reasons  reasons
 
 	follow struct { // the last state of the files, for routineFollow
 		sync.Mutex
@@ -34,7 +35,8 @@ type signed struct {
 }
 
 func newSigned(o Options) (*signed, error) {
-	p := &signed{config: o.Config, cluster: o.ClusterID, now: o.Now, logger: o.Logger, stop: make(chan struct{})}
+	p := &signed{config: o.Config, cluster: o.ClusterID, now: o.Now, logger: o.Logger}
+	p.removals, p.stop = make(chan struct{}, 1), make(chan struct{})
 	files := p.config.read()
 	p.follow.seen = files.digest()
 	loaded, err := p.config.load(files)
@@ -200,6 +202,9 @@ func (c *Config) refusal(claimed claims, now time.Time) string {
 func (p *signed) Refused(t *Token, reason string) {
 	p.reasons.log(p.now(), reason, zap.String("user-name", shortened(t.User)))
 }
+
+// KeyRemovals implements Provider.
+func (p *signed) KeyRemovals() <-chan struct{} { return p.removals }
 
 // Close implements Provider.
 func (p *signed) Close() {

@@ -190,5 +190,8 @@ func simpleIndex(text string) (index uint64, ok bool) {
 // misconfiguration to log.
 func (s *simple) Refused(*Token, string) {}
 
+// KeyRemovals implements Provider.
+func (s *simple) KeyRemovals() <-chan struct{} { return nil }
+
 // Close implements Provider.
 func (s *simple) Close() {}

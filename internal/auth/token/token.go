@@ -62,6 +62,9 @@ type Provider interface {
 	// Refused logs the reason why a valid token was refused: UnknownUser, or that of
 	// Token.Mismatch. Clients do not learn it.
 	Refused(t *Token, reason string)
+	// KeyRemovals returns a channel for one receiver. It gets a signal after keys were removed and their tokens
+	// are withdrawn. Several removals may share a signal. The channel is nil for simple tokens.
+	KeyRemovals() <-chan struct{}
 	// Close stops the provider's goroutines and waits for them. It may be called more than
 	// once.
 	Close()
