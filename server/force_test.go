@@ -10,6 +10,23 @@ import (
 	pb "etcd.alt/api/etcdserverpb"
 )
 
+// A restart for a snapshot does not show that the flag was removed from the unit file.
+func TestForceNewCluster_StaysRecordedAfterARestartInTheProcess(t *testing.T) {
+	t.Parallel()
+	config := clusterOf(t, 1)[0]
+	require.NoError(t, start(t, config).Close())
+	config.ForceNewCluster = true
+	starts := 0
+	require.NoError(t, withRestarts(t.Context(), config, func(c *Config) (restart bool, err error) {
+		starts++
+		m := start(t, c)
+		was, err := m.state.Data.WasForced()
+		require.NoError(t, err)
+		require.True(t, was, "start %d", starts)
+		return starts < 3, m.Close()
+	}))
+}
+
 // The flag stays in a unit file while the cluster grows to three members again.
 func TestForceNewCluster_IsRefusedIfItWasForgotten(t *testing.T) {
 	t.Parallel()

@@ -40,7 +40,7 @@ func withRestarts(ctx context.Context, c *Config, once func(*Config) (restart bo
 			return err
 		}
 		c = new(*c)
-		c.ForceNewCluster = false
+		c.ForceNewCluster, c.forcedAtFirst = false, c.ForceNewCluster || c.forcedAtFirst
 	}
 }
 
