@@ -112,7 +112,7 @@ func (l *leasing) routineHold() {
 	for pause := firstPause; l.ctx.Err() == nil; pause = min(2*pause, lastPause) {
 		began := time.Now()
 		if err := l.hold(l.ctx); err != nil && l.ctx.Err() == nil {
-			l.c.logger.Warn("lost the lease for cached keys", zap.Error(err))
+			l.c.logger.Warn("no lease for cached keys; retrying", zap.Error(err))
 		}
 		if time.Since(began) > lifeOf(l.ttl) {
 			pause = firstPause
@@ -133,7 +133,7 @@ func (l *leasing) routineHold() {
 // only if it has at least the revision of the preceding renewal.
 func (l *leasing) hold(ctx context.Context) error {
 	began := time.Now()
-	grant, err := l.c.Grant(ctx, l.ttl)
+	grant, err := l.grant(ctx)
 	if err != nil {
 		return err
 	}
@@ -191,6 +191,15 @@ func (l *leasing) hold(ctx context.Context) error {
 			known = max(known, r.revision)
 		}
 	}
+}
+
+// grantTimeout limits the grant of a lease. The caller's deadlines do not apply, and no key is cached until the grant returns.
+const grantTimeout = 10 * time.Second
+
+func (l *leasing) grant(ctx context.Context) (*LeaseGrantResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
+	defer cancel()
+	return l.c.Grant(ctx, l.ttl)
 }
 
 func (l *leasing) begin(id LeaseID, until time.Time) {

@@ -57,6 +57,26 @@ func TestLeasing_AMemberThatIsCutOff(t *testing.T) {
 	})
 }
 
+func TestLeasing_RepeatsAnUnansweredGrant(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var asked atomic.Bool
+		serve := refusesDeletions(0)
+		f := startNear(t, func(c *received) error {
+			if c.method == methodLeaseGrant.path && !asked.Swap(true) {
+				<-c.stream.Context().Done()
+				return nil
+			}
+			return serve(c)
+		})
+		c, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
+		defer release()
+		time.Sleep(grantTimeout + 2*lastPause)
+		c.leases.mu.Lock()
+		defer c.leases.mu.Unlock()
+		require.EqualValues(t, 1, c.leases.mu.lease)
+	})
+}
+
 // A writer blocks until the owner deletes the leasing key, so the owner must retry a deletion that the member refuses.
 func TestLeasing_RetriesARefusedDeletion(t *testing.T) {
 	for name, c := range map[string]struct{ refusals, least, most int }{
