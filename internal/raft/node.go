@@ -193,6 +193,7 @@ func (n *Node) Tick() {
 	n.activity.now++
 	n.reportFailed()
 	n.raw.Tick()
+	n.repeatTimeoutNow()
 }
 
 // Campaign begins an election now.
@@ -205,32 +206,6 @@ func (n *Node) CampaignAlone() error {
 		return nil
 	}
 	return n.Campaign()
-}
-
-// Transfer transfers leadership to a member, if this one leads. Proposals are dropped
-// meanwhile. Raft aborts the transfer after an election timeout.
-func (n *Node) Transfer(to uint64) {
-	if n.Status().IsLeader {
-		n.raw.TransferLeader(to)
-	}
-}
-
-// TransferToBest transfers leadership to the active voter with the longest log. Among equal logs, it prefers the voter that
-// has answered in the latest tick, and then the one that had that log first, because it is nearer or has the faster disk.
-// It reports whether there is such a voter.
-func (n *Node) TransferToBest() bool {
-	var to uint64
-	var match uint64
-	for _, p := range n.Progress() {
-		better := to == 0 || p.Match > match || p.Match == match && n.activity.better(p.ID, to)
-		if p.ID != n.id && p.Active && !p.Learner && better {
-			to, match = p.ID, p.Match
-		}
-	}
-	if to != 0 {
-		n.Transfer(to)
-	}
-	return to != 0
 }
 
 // Step processes a message from another member. The Node keeps the message. Raft drops messages that it cannot

@@ -27,11 +27,11 @@ func (busyState) Busy() bool { return true }
 
 func TestLeader_TransfersLeadershipIfItsApplyStageStalls(t *testing.T) {
 	core, _, receive := sendingSnapshot(t, 10)
-	stages, transfers := &heldApplies{atOnce: core.stages.(*atOnce)}, 0
+	stages, transfers, repeats := &heldApplies{atOnce: core.stages.(*atOnce)}, 0, false
 	core.stages, core.c.State, core.c.SlowAppend = stages, busyState{core.c.State}, time.Second
 	core.c.Send = func(messages []*raftpb.Message) {
 		for _, m := range messages {
-			if m.GetType() == raftpb.MsgTimeoutNow {
+			if m.GetType() == raftpb.MsgTimeoutNow && !repeats {
 				require.EqualValues(t, 2, m.GetTo())
 				transfers++
 			}
@@ -39,6 +39,7 @@ func TestLeader_TransfersLeadershipIfItsApplyStageStalls(t *testing.T) {
 	}
 	tick := func(n int64) {
 		for range n {
+			repeats = core.c.Node.Status().Transferring
 			core.Tick()
 			receive(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(2)})
 		}
