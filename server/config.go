@@ -132,8 +132,6 @@ type Config struct {
 
 	gates gates             // from --feature-gates
 	given map[string]origin // the settings that were given, by id
-	// forcedAtFirst is set if the member restarts in a process that was started with ForceNewCluster.
-	forcedAtFirst bool
 }
 
 // streams returns the limit of open streams for each connection. Upstream's default is no

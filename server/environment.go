@@ -34,6 +34,8 @@ type environment struct {
 	fitsInMemory func(bytes int64) bool
 	// govern is processors.Governor.Rest. It is nil for an embedded member.
 	govern func()
+	// processForced means that the process was started with --force-new-cluster. Its restarts do not have the flag, but keep its record.
+	processForced bool
 }
 
 // defaultEnvironment returns the file system and the resolver of the operating system, without hooks.

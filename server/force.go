@@ -30,7 +30,7 @@ func (m *Member) forceNewCluster(ctx context.Context) error {
 				zap.String("member-id", hex(one.ID)), zap.String("name", one.Name), zap.Strings("peer-urls", one.PeerURLs))
 		}
 	}
-	if err := m.state.Data.SetForced(m.config.ForceNewCluster || m.config.forcedAtFirst); err != nil { // a full disk must not prevent the start
+	if err := m.state.Data.SetForced(m.config.ForceNewCluster || m.processForced); err != nil { // a full disk must not prevent the start
 		m.logger.Warn("failed to record whether --force-new-cluster is set", zap.Error(err))
 	}
 	return nil

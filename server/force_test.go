@@ -13,17 +13,17 @@ import (
 // A restart for a snapshot does not show that the flag was removed from the unit file.
 func TestForceNewCluster_StaysRecordedAfterARestartInTheProcess(t *testing.T) {
 	t.Parallel()
-	config := clusterOf(t, 1)[0]
+	config, env := clusterOf(t, 1)[0], defaultEnvironment()
 	require.NoError(t, start(t, config).Close())
-	config.ForceNewCluster = true
+	config.ForceNewCluster, env.processForced = true, true
 	starts := 0
 	require.NoError(t, withRestarts(t.Context(), config, func(c *Config) (restart bool, err error) {
 		starts++
-		m := start(t, c)
+		m := startWith(t, c, env)
 		was, err := m.state.Data.WasForced()
 		require.NoError(t, err)
 		require.True(t, was, "start %d", starts)
-		return starts < 3, m.Close()
+		return starts < 2, m.Close()
 	}))
 }
 

@@ -23,8 +23,10 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	if !c.servesProfiles() {
 		runtime.MemProfileRate = 0 // the samples cost a hundredth of the CPU time of writes
 	}
+	env := defaultEnvironment()
+	env.processForced = c.ForceNewCluster
 	return withRestarts(ctx, c, func(c *Config) (restart bool, err error) {
-		if restart, err = runOnce(ctx, c, logger, environ); restart {
+		if restart, err = runOnce(ctx, env, c, logger, environ); restart {
 			runtime.GC() // a sync.Pool keeps its owner until the second collection
 			processors.ReleaseMemory()
 		}
@@ -40,17 +42,16 @@ func withRestarts(ctx context.Context, c *Config, once func(*Config) (restart bo
 			return err
 		}
 		c = new(*c)
-		c.ForceNewCluster, c.forcedAtFirst = false, c.ForceNewCluster || c.forcedAtFirst
+		c.ForceNewCluster = false
 	}
 }
 
 // runOnce runs a member until ctx ends or the member stops by itself. restart means that it has stopped in order to install
 // a snapshot, and that nothing refers to it any more.
-func runOnce(ctx context.Context, c *Config, logger *zap.Logger, environ []string) (restart bool, err error) {
+func runOnce(ctx context.Context, env environment, c *Config, logger *zap.Logger, environ []string) (restart bool, err error) {
 	garbage := startCollector()
 	limiter := memory.StartLimiter(logger)
 	defer limiter.Stop()
-	env := defaultEnvironment()
 	env.memory, env.shortOfMemory, env.freeMemory, env.fitsInMemory = limiter, limiter.Short, limiter.Free, limiter.Fits
 	env.govern = processors.NewGovernor().Rest
 	m, err := startIn(ctx, env, c, logger)
