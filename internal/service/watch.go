@@ -170,15 +170,22 @@ func stepAndRest(step func(), stop <-chan struct{}) {
 	}
 }
 
-// end ends the selected streams.
-func (w *watches) end(why error, which func(*watchStream) bool) {
+// each calls do for all streams. Their handlers cannot return meanwhile.
+func (w *watches) each(do func(*watchStream)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for ws := range w.mu.streams {
+		do(ws)
+	}
+}
+
+// end ends the selected streams.
+func (w *watches) end(why error, which func(*watchStream) bool) {
+	w.each(func(ws *watchStream) {
 		if which(ws) {
 			ws.End(why)
 		}
-	}
+	})
 }
 
 // errKeyRemoved ends a stream after the signing key of its token was removed. Its code is that of a restart, so that clients
@@ -188,12 +195,14 @@ var errKeyRemoved = status.Error(codes.Unavailable, "etcdserver: the signing key
 // onKeyRemoval logs the number of streams with a token of a removed key. With EndWithKey it also ends them.
 func (w *watches) onKeyRemoval(logger *zap.Logger) {
 	n := 0
-	w.end(errKeyRemoved, func(ws *watchStream) bool {
+	w.each(func(ws *watchStream) {
 		if !ws.auth.KeyRemoved() {
-			return false
+			return
 		}
 		n++
-		return w.c.EndWithKey
+		if w.c.EndWithKey {
+			ws.End(errKeyRemoved)
+		}
 	})
 	switch {
 	case n == 0:
