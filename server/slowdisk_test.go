@@ -89,6 +89,8 @@ func TestSlowDisk_DelaysNoOtherCalls(t *testing.T) {
 	}
 	require.NoError(t, get(0)) // the value is cached from now on
 	fs.mu.Lock()
+	open := sync.OnceFunc(fs.mu.Unlock)
+	defer open() // after a failed assertion, Close would wait for the gate
 	cold := make(chan error, 1)
 	onDisk := false
 	for i := n - 1; i > 0 && !onDisk; i-- { // the last values may be in memory
@@ -113,7 +115,7 @@ func TestSlowDisk_DelaysNoOtherCalls(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.Empty(t, cold)
-	fs.mu.Unlock()
+	open()
 	require.NoError(t, <-cold)
 }
 
