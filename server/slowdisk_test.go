@@ -119,6 +119,26 @@ func TestSlowDisk_DelaysNoOtherCalls(t *testing.T) {
 	require.NoError(t, <-cold)
 }
 
+// After a flush the raft loop needs the durable index, to shorten the log. It must not read a table for that.
+func TestSlowDisk_FlushDelaysNoCalls(t *testing.T) {
+	t.Parallel()
+	c := testConfig(t)
+	fs := &gateFS{FS: vfs.Default, suffix: ".sst", waited: make(chan struct{}, 1)}
+	m, err := startIn(t.Context(), onDisk(fs), c, zap.NewNop())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, m.Close()) }()
+	conn := dial(t, m)
+	require.NoError(t, put(t, conn, "before", 10))
+
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	require.NoError(t, m.state.Data.Store().Flush())
+	for range 5 {
+		time.Sleep(c.HeartbeatInterval) // one tick
+		require.NoError(t, put(t, conn, "after", 10))
+	}
+}
+
 // A compaction reads records for its hash. While it waits for the disk, writes go on. A comparison of members waits for that
 // hash, and does not read the records again.
 func TestSlowDisk_CompactionDelaysNoWrites(t *testing.T) {

@@ -67,9 +67,6 @@ type Machine struct {
 	options Options
 	view    atomic.Pointer[View]
 
-	durable uint64 // the last durable entry, as last read from the store
-	flushes uint64 // the store's number of flushes when durable was read
-
 	decoder pbwire.Decoder // has the messages of the current request; results must not point to them
 	batch   *store.Batch   // the batch of the running Apply
 	effects Effects        // the result of the running or the last Apply
@@ -163,7 +160,7 @@ func LoadMemory(s *store.Store) (int64, error) {
 // Replace replaces the present state and publishes the new one. It must not run concurrently with Apply. It closes
 // the Result.Swept channels of the old state's pending sweeps.
 func (m *Machine) Replace(l *Loaded) {
-	m.store, m.keys, m.leases, m.members, m.auth, m.durable, m.flushes = l.store, l.keys, l.leases, l.members, l.auth, 0, 0
+	m.store, m.keys, m.leases, m.members, m.auth = l.store, l.keys, l.leases, l.members, l.auth
 	for _, sweep := range m.sweeps {
 		close(sweep.done)
 	}
@@ -183,16 +180,8 @@ func (m *Machine) MaxLearners() int { return m.options.MaxLearners }
 // MinTTL returns Options.MinTTL.
 func (m *Machine) MinTTL() int64 { return m.options.MinTTL }
 
-// Durable returns the index up to which the effects of entries would survive a power cut. Only one goroutine at a time
-// may call it.
-func (m *Machine) Durable() uint64 {
-	if n := m.store.Flushes(); n != m.flushes || m.durable == 0 {
-		if a, ok, err := m.store.DurableApplied(); err == nil && ok {
-			m.flushes, m.durable = n, a.Index
-		}
-	}
-	return m.durable
-}
+// Durable returns an index up to which the effects of entries would survive a power cut. It does not wait for the disk.
+func (m *Machine) Durable() uint64 { return m.store.DurableIndex() }
 
 // Busy reports whether the next Apply may wait for the disk.
 func (m *Machine) Busy() bool { return m.store.MayStall() }

@@ -82,7 +82,7 @@ type State interface {
 	// An error means that this member cannot continue. Apply must not keep the entries, but may alias their
 	// data.
 	Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done func(id uint64, result any, err error)) (changes []*raftpb.ConfChange, conf *raftpb.ConfState, err error)
-	// Durable returns the last entry with effects that survive a power cut.
+	// Durable returns an entry up to which all effects survive a power cut. The loop calls it, so it must not wait for the disk.
 	Durable() uint64
 	// Busy reports whether Apply may have to wait for the disk now.
 	Busy() bool

@@ -63,7 +63,7 @@ func parseApplied(b []byte) (Applied, error) {
 func (s *Store) Applied() (a Applied, ok bool, err error) { return s.appliedFrom(false) }
 
 // DurableApplied returns the Applied that would survive a crash now. It may lag behind a flush
-// that is just ending. It is never ahead of the disk.
+// that is just ending. It is never ahead of the disk. It may wait for the disk; DurableIndex does not.
 func (s *Store) DurableApplied() (a Applied, ok bool, err error) { return s.appliedFrom(true) }
 
 func (s *Store) appliedFrom(durable bool) (Applied, bool, error) {
@@ -107,4 +107,5 @@ func (b *Batch) SetApplied(a Applied) {
 		return
 	}
 	b.SetMeta(metaApplied, b.scratch)
+	b.applied = a.Index
 }

@@ -20,6 +20,7 @@ type Batch struct {
 	dropped *[]segment.Dropped // from droppedLists; nil without deleted records
 	bytes   int                // total size of the values in records
 	scratch []byte             // encoding buffer of SetApplied
+	applied uint64             // the index passed to SetApplied, or 0
 	err     error
 }
 
@@ -121,6 +122,9 @@ func (b *Batch) Commit() error {
 	size := b.batch.Len()
 	if err := b.write(); err != nil {
 		return err
+	}
+	if b.applied != 0 {
+		b.store.durability.committed.Store(b.applied)
 	}
 	if b.dropped != nil {
 		b.store.drop(*b.dropped)

@@ -14,8 +14,8 @@
 //   - The raft log is the only write-ahead log. Pebble's is off, so a Commit is durable only when a
 //     flush has ended. Batches become durable completely and in order. After a crash the store has a
 //     prefix of the batches, and its Applied belongs to that prefix.
-//   - The result of DurableApplied survives any crash. Only entries up to it may be deleted from the
-//     raft log.
+//   - The results of DurableApplied and DurableIndex survive any crash. Only entries up to them may be
+//     deleted from the raft log.
 //   - Close and Checkpoint flush first, because Pebble without its log drops the memtables in both.
 //   - The records of a table's entries are durable before the table is (recordsFirst).
 //   - Nothing sorts above the entries, except records of format 2. Entries are written in key
@@ -26,7 +26,7 @@
 // # Callers
 //
 // internal/machine writes, on the one goroutine that applies entries. The packages that hold
-// replicated state may read on any goroutine. The owner of internal/replica calls DurableApplied
-// after Options.OnFlush. One goroutine, the tidier, gives back the space of deleted records until
+// replicated state may read on any goroutine. The raft loop calls DurableIndex at each
+// tick. One goroutine, the tidier, gives back the space of deleted records until
 // Close. After the engine has failed, other goroutines may stay blocked in it.
 package store

@@ -141,10 +141,12 @@ func (l *lives) live(steps int) {
 			continue
 		}
 		l.fs.Inject(nil)
+		durable := l.h.s.DurableIndex()
 		image := l.image()
 		_ = l.h.s.Close()
 		l.fs = image
 		l.start()
+		require.GreaterOrEqual(l.t, l.h.s.DurableIndex(), durable)
 	}
 	l.fs.Inject(nil)
 	_ = l.h.s.Close()

@@ -30,6 +30,8 @@ type Store struct {
 	tidying tidier
 	stall   stallGauge
 	merging *scheduler // of the engine's compactions
+
+	durability durability
 	// committing is held by each commit while the segments may have its records, and the engine does not have their entries yet.
 	committing sync.RWMutex
 
@@ -112,6 +114,9 @@ func (s *Store) open() error {
 	s.db = db
 	s.reader.source, s.reader.enter, s.reader.leave, s.reader.alive, s.reader.damage = db, s.enter, s.users.leave, s.alive, s.damage
 	err = s.checkFormat()
+	if err == nil {
+		err = s.loadDurable()
+	}
 	if err == nil {
 		s.merging.start()
 		err = s.openRecords()
@@ -217,6 +222,7 @@ func (s *Store) StartFlush() error {
 
 func (s *Store) startFlush() (done <-chan struct{}, err error) {
 	s.dirty.Store(false)
+	index := s.durability.committed.Load() // after dirty, so that a commit in between is not left without a flush
 	var flushed <-chan struct{}
 	var failed error
 	if err := s.await(func() { flushed, failed = s.db.AsyncFlush() }); err != nil {
@@ -226,6 +232,7 @@ func (s *Store) startFlush() (done <-chan struct{}, err error) {
 		s.dirty.Store(true)
 		return nil, fmt.Errorf("store: flush: %w", failed)
 	}
+	s.durability.started(runningFlush{index, flushed})
 	s.sample() // the flush has queued a memtable, however empty it was
 	return flushed, nil
 }
@@ -247,7 +254,7 @@ func (s *Store) Flush() error {
 // Dir returns the directory of the store.
 func (s *Store) Dir() string { return s.opts.Dir }
 
-// Flushes returns how many flushes have ended. If the number has changed, the result of DurableApplied may have changed too.
+// Flushes returns how many flushes have ended.
 func (s *Store) Flushes() uint64 { return s.flushes.Load() }
 
 // Checkpoint creates a store in dir, which must not exist, with all batches committed so far. It uses hard links if the

@@ -341,6 +341,7 @@ func TestCrash(t *testing.T) {
 			d, _, err := s.DurableApplied()
 			require.NoError(t, err)
 			require.GreaterOrEqual(t, int(d.Index), floor, "what is durable stays so")
+			require.LessOrEqual(t, s.DurableIndex(), d.Index)
 			floor = int(d.Index)
 			if rng.IntN(10) > 0 {
 				continue
@@ -482,12 +483,13 @@ func TestReadersBesideTheWriter(t *testing.T) {
 		return err
 	})
 	go reader(func() error {
+		tracked := s.DurableIndex()
 		d, _, err := s.DurableApplied()
 		if err != nil {
 			return err
 		}
-		if a, _, _ := s.Applied(); a.Index < d.Index {
-			return fmt.Errorf("durable %d, applied %d", d.Index, a.Index)
+		if a, _, _ := s.Applied(); a.Index < d.Index || d.Index < tracked {
+			return fmt.Errorf("tracked %d, durable %d, applied %d", tracked, d.Index, a.Index)
 		}
 		_ = s.MayStall()
 		return s.Flush()
