@@ -12,6 +12,7 @@ import (
 	"etcd.alt/internal/processors"
 	"etcd.alt/internal/signals"
 	"etcd.alt/internal/state"
+	"etcd.alt/internal/store"
 )
 
 // run starts a member and stops it on the first signal. After a second, another
@@ -94,7 +95,7 @@ func (m *Member) awaitEnd(ctx context.Context) (restart bool, err error) {
 	}
 	// This is logged before Close, which may block on the failed part.
 	m.logger.Error("stopping after an error", zap.Error(err))
-	return false, errors.Join(err, m.Close())
+	return false, store.Join(err, m.Close())
 }
 
 func logRestart(logger *zap.Logger, why error) {

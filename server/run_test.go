@@ -4,14 +4,20 @@ import (
 	"context"
 	"io"
 	"runtime"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 	"weak"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
 	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/internal/segment"
 	"etcd.alt/internal/state"
 )
 
@@ -85,4 +91,22 @@ func TestSnapshot_NeedsARestartIfTwoStatesDoNotFit(t *testing.T) {
 		require.False(t, isUnclean(err))
 	}
 	requireAt(start(t, configs[follower]), revision)
+}
+
+func TestAwaitEnd_NamesAFailureOfTheStoreOnce(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	fs := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, segment.Suffix) && full.Load() {
+			return syscall.EDQUOT
+		}
+		return nil
+	}))
+	m := startWith(t, testConfig(t), onDisk(fs))
+	require.NoError(t, put(t, dial(t, m), "a", 10))
+	full.Store(true)
+	require.Error(t, m.state.Data.Store().Flush())
+	_, err := m.awaitEnd(t.Context())
+	require.ErrorIs(t, err, syscall.EDQUOT)
+	require.Equal(t, 1, strings.Count(err.Error(), syscall.EDQUOT.Error()), "%v", err)
 }

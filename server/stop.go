@@ -8,6 +8,7 @@ import (
 
 	"etcd.alt/internal/replica"
 	"etcd.alt/internal/state"
+	"etcd.alt/internal/store"
 )
 
 // errRemoved ends a member that was removed from the cluster.
@@ -134,7 +135,7 @@ func (m *Member) close() error {
 	if m.state != nil {
 		note(m.closeData())
 	}
-	return errors.Join(errs...)
+	return store.Join(errs...)
 }
 
 // closeWithin runs shut on a goroutine, and returns its result. After the timeout it returns an error with the name, and
