@@ -76,6 +76,26 @@ func TestWrite_DeletesOldFilesAfterAStartOnAFullDisk(t *testing.T) {
 	h.requireRevision(fs, h.machine.View().Keys.Revision)
 }
 
+func TestWrite_DeletesOldFilesAfterAStartWithAFullQuota(t *testing.T) {
+	h, fs, o, w := fullDisk(t)
+	w.Close()
+	fs.SetCapacity(0)
+	var deleted atomic.Bool
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpRemove && strings.Contains(path, "base-") {
+			deleted.Store(true)
+		}
+		if op == disk.OpWrite && !deleted.Load() {
+			return syscall.EDQUOT
+		}
+		return nil
+	})
+	h.put(make([]byte, 1000))
+	o.Owner.ID = "second"
+	require.NoError(t, NewWriter(o, h.log, uint64(len(h.log))).Write())
+	h.requireRevision(fs, h.machine.View().Keys.Revision)
+}
+
 // Files that cannot be deleted do not keep the archive from new bases.
 func TestAddBase_WithFilesThatStay(t *testing.T) {
 	h, fs := newHistory(t), disk.New()

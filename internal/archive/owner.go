@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"etcd.alt/internal/space/free"
 )
 
 const (
@@ -115,7 +117,7 @@ func (o *ownership) take() error {
 	}
 	if err == nil {
 		err = o.beatLocked(false)
-		if errors.Is(err, syscall.ENOSPC) {
+		if free.Exhausted(err) {
 			o.makeRoom()
 			err = o.beatLocked(false)
 		}

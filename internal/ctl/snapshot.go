@@ -172,7 +172,7 @@ func syncDirectory(path string) error {
 	if err == nil {
 		err = errors.Join(dir.Sync(), dir.Close())
 	}
-	if errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ENOSPC) {
+	if errors.Is(err, syscall.EIO) || free.Exhausted(err) {
 		return err
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"etcd.alt/internal/space/free"
 )
 
 // LockFile is the name of the file that a process locks while it uses a data directory.
@@ -20,7 +22,7 @@ var ErrInUse = errors.New("in use by another process")
 func Lock(disk vfs.FS, path string) (unlock func() error, err error) {
 	name := disk.PathJoin(path, LockFile)
 	unlock, err = lockFile(disk, name)
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) { // the file is missing, so no member runs
+	if free.Exhausted(err) { // the file is missing, so no member runs
 		_ = disk.Remove(ReservePath(disk, path)) // if that fails, so does the next attempt
 		unlock, err = lockFile(disk, name)
 	}
