@@ -99,6 +99,7 @@ type Node struct {
 	sending   uint64   // the receiver of a snapshot, until it has caught up to the snapshot's index
 	receiver  uint64   // the member that the last offered snapshot was sent to
 	failed    []uint64 // members with a failed snapshot of which the library does not know yet
+	transfer  transfer
 	repeats   repeats
 	empties   emptyAppends
 	acked     sentAck
@@ -172,6 +173,7 @@ func New(c Config) (*Node, error) {
 		final:       hard.GetCommit(),
 		given:       log.last(),
 		logger:      logger,
+		transfer:    transfer{repeatTicks: c.ElectionTicks / 2},
 		repeats:     repeats{},
 		empties:     emptyAppends{},
 		activity:    activity{last: map[uint64]int64{}, accepted: map[uint64]acceptance{}, patience: 2 * int64(c.ElectionTicks)},

@@ -31,16 +31,30 @@ func (n *Node) TransferToBest() bool {
 	return to != 0
 }
 
+// transfer has the age of the running transfer of the leadership.
+type transfer struct {
+	to    uint64 // the target; 0 if no transfer runs
+	ticks int    // since the transfer began, up to repeatTicks
+	// repeatTicks is half an election timeout. A later request could let the target campaign while the leader aborts the transfer
+	// and appends again. The target would depose the leader, but could not win.
+	repeatTicks int
+}
+
 // repeatTimeoutNow asks the target of a transfer again to campaign, if it has the whole log. The library asks only once. The target
 // ignores that message until it has applied all committed changes of the configuration, and the transfer would then fail.
 func (n *Node) repeatTimeoutNow() {
 	s := n.raw.BasicStatus()
-	if s.LeadTransferee == 0 {
+	t := &n.transfer
+	if t.to != s.LeadTransferee {
+		t.to, t.ticks = s.LeadTransferee, 0
+	}
+	if t.to == 0 || t.ticks == t.repeatTicks {
 		return
 	}
+	t.ticks++
 	last := n.NewestIndex()
 	for _, p := range n.Progress() {
-		if p.ID == s.LeadTransferee && p.Match == last {
+		if p.ID == t.to && p.Match == last {
 			n.ready = n.gate.pass(n.ready, []*raftpb.Message{{
 				Type: raftpb.MsgTimeoutNow.Enum(), From: proto.Uint64(n.id), To: proto.Uint64(p.ID), Term: proto.Uint64(s.HardState.GetTerm()),
 			}})

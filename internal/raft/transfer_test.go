@@ -61,3 +61,19 @@ func TestTransfer_IsNotRepeatedAfterItsTimeout(t *testing.T) {
 	require.True(t, n.Status().IsLeader)
 	require.Empty(t, timeoutNows(t, n))
 }
+
+// A target that campaigns as the transfer is aborted would lack the next entries of the leader, and no member would lead.
+func TestTransfer_RepeatsOnlyInTheFirstHalf(t *testing.T) {
+	n := leaderOf(t, 1, 2, 3)
+	for range 2 { // the second transfer has the same target
+		n.Transfer(2)
+		settle(t, n)
+		var requests []int
+		for n.Status().Transferring {
+			require.NoError(t, n.Step(acknowledgement(2, n.Status().Term, n.NewestIndex())))
+			settle(t, n) // the library answers some acknowledgements with a request of its own
+			requests = append(requests, len(timeoutNows(t, n)))
+		}
+		require.Equal(t, []int{1, 1, 1, 1, 1, 0, 0, 0, 0, 0}, requests)
+	}
+}
