@@ -19,7 +19,6 @@ type appends struct {
 	since    time.Duration     // when the oldest running task reached the head of the queue
 	lastSync time.Duration     // the duration of the last sync
 	parked   *raftpb.HardState // a commit index that waits for the next write
-	written  uint64            // bytes of all entries so far
 }
 
 // slowSync is the sync duration above which the following writes go to the append goroutine, so that a slow
@@ -44,9 +43,6 @@ func (s *appends) gather(given []*raft.Append) (tasks []*raft.Append, sync bool)
 			a.HardState = s.parked
 		}
 		s.parked = nil
-		for _, e := range a.Entries {
-			s.written += uint64(len(e.GetData()))
-		}
 		tasks, sync = append(tasks, a), true
 	}
 	return tasks, sync

@@ -170,6 +170,9 @@ func (r *Core) finish(a *raft.Apply, o outcome) error {
 	if o.err != nil {
 		return fmt.Errorf("replica: apply: %w", o.err)
 	}
+	for _, e := range a.Entries {
+		r.unflushed += uint64(len(e.GetData()))
+	}
 	conf, err := r.c.Node.Applied(a, o.changes)
 	if err != nil {
 		return err

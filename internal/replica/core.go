@@ -63,7 +63,7 @@ type Core struct {
 	slowDisk     slowDisk
 	uncommitted  uncommitted
 	firstNeeded  uint64 // first entry that the leader keeps for a member that lacks it; 0 if unknown
-	flushedAt    uint64 // appends.written at the last flush of the store
+	unflushed    uint64 // bytes of the entries that were applied since the loop last requested a flush
 	flushedEntry uint64 // the applied index at that flush, which may still be running
 	prepareAt    int64  // tick before which no segment is prepared
 

@@ -183,9 +183,9 @@ func TestApplyStage_IsNotOvertakenByTheLoop(t *testing.T) {
 func TestApplyStage_SweepsAndFlushesWhileItIsNeverIdle(t *testing.T) {
 	f := newStepped(t)
 	f.core.c.Unbounded = func([]byte) bool { return true }
-	f.commit(1, 1)
+	f.commit(1, unflushedBytes+1)
 	f.runStages()
-	f.commit(2, unflushedBytes)
+	f.commit(2, 1)
 	f.core.applying++ // a task that stays in the queue
 	f.core.Tick()
 	require.NoError(t, f.core.Turn())
@@ -237,6 +237,26 @@ func TestSweep_RestsAfterEachMillisecond(t *testing.T) {
 		require.NoError(t, f.core.Turn())
 	}
 	require.Equal(t, 4, f.sweeps)
+}
+
+// A flush has only the applied entries. If the log is ahead, the others need a later flush, even if nothing more is appended.
+func TestUpkeep_FlushesAfterABacklogIsApplied(t *testing.T) {
+	f := newStepped(t)
+	tick := func() {
+		f.runStages()
+		f.core.Tick()
+		require.NoError(t, f.core.Turn())
+	}
+	f.commit(1, 1)
+	f.receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: proto.Uint64(1), LogTerm: proto.Uint64(1), Entries: []*raftpb.Entry{entryOf(1, 2, make([]byte, unflushedBytes+1))}})
+	tick()
+	f.flushes = 0
+	f.receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Commit: proto.Uint64(2)})
+	tick()
+	require.EqualValues(t, 2, f.core.Status().Applied)
+	require.Equal(t, 1, f.flushes)
+	tick()
+	require.Equal(t, 1, f.flushes)
 }
 
 // The apply stage may have applied and flushed entries that it has not reported to the loop yet.

@@ -13,8 +13,8 @@ import (
 
 // Limits of the work that waits for the state and the disk.
 const (
-	// unflushedEntries and unflushedBytes are how far the store may be behind the log before it
-	// is flushed. They limit the replay at start.
+	// unflushedEntries and unflushedBytes are how far the store on disk may be behind the applied entries
+	// before it is flushed. They limit the replay at start.
 	unflushedEntries = 50_000
 	unflushedBytes   = 16 << 20
 	// maxLogBytes limits the unapplied entries in memory: above it new proposals stay in the inbox. It is four
@@ -71,11 +71,11 @@ func (r *Core) upkeep() error {
 	return nil
 }
 
-// upkeepFlush starts a flush if the store is too far behind the log. While the apply stage runs, the flush is left to it.
+// upkeepFlush starts a flush if the store on disk is too far behind. While the apply stage runs, the flush is left to it.
 func (r *Core) upkeepFlush(applied, durable uint64) error {
-	behind := applied > max(durable, r.flushedEntry)+unflushedEntries || (applied > durable && r.appends.written-r.flushedAt > unflushedBytes)
+	behind := applied > max(durable, r.flushedEntry)+unflushedEntries || (applied > durable && r.unflushed > unflushedBytes)
 	if behind {
-		r.flushedAt, r.flushedEntry = r.appends.written, applied
+		r.unflushed, r.flushedEntry = 0, applied
 		r.flushDue.Store(true)
 	}
 	if r.applying > 0 || r.c.State.Busy() || !r.flushDue.Swap(false) { // the flush of a busy store would block the loop
