@@ -133,8 +133,8 @@ func TestSlowDisk_FlushDelaysNoCalls(t *testing.T) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	require.NoError(t, m.state.Data.Store().Flush())
-	for range 5 {
-		time.Sleep(c.HeartbeatInterval) // one tick
+	m.replica.Tick()
+	for range 2 { // the first put may be in the same turn as the tick
 		require.NoError(t, put(t, conn, "after", 10))
 	}
 }
