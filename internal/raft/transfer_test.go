@@ -52,16 +52,6 @@ func TestTransfer_DoesNotAskATargetThatLacksEntries(t *testing.T) {
 	require.True(t, n.Status().Transferring)
 }
 
-func TestTransfer_IsNotRepeatedAfterItsTimeout(t *testing.T) {
-	n := leaderOf(t, 1, 2, 3)
-	n.Transfer(2)
-	for n.Status().Transferring {
-		timeoutNows(t, n)
-	}
-	require.True(t, n.Status().IsLeader)
-	require.Empty(t, timeoutNows(t, n))
-}
-
 // A target that campaigns as the transfer is aborted would lack the next entries of the leader, and no member would lead.
 func TestTransfer_RepeatsOnlyInTheFirstHalf(t *testing.T) {
 	n := leaderOf(t, 1, 2, 3)
@@ -75,5 +65,7 @@ func TestTransfer_RepeatsOnlyInTheFirstHalf(t *testing.T) {
 			requests = append(requests, len(timeoutNows(t, n)))
 		}
 		require.Equal(t, []int{1, 1, 1, 1, 1, 0, 0, 0, 0, 0}, requests)
+		require.True(t, n.Status().IsLeader)
+		require.Empty(t, timeoutNows(t, n), "the transfer was aborted")
 	}
 }
