@@ -55,10 +55,8 @@ type Options struct {
 	// return, and must not call the store.
 	OnFatal func(error)
 
-	// OnFlush, if set, is called when a flush has ended, so that DurableApplied may have
-	// changed. It is called on a goroutine of the engine, under the engine's lock. It must not
-	// call the store or block. It may send to a channel of capacity 1, and drop the value if
-	// the channel is full.
+	// OnFlush is for tests. If set, it is called when a flush has ended, on a goroutine of the engine and under the
+	// engine's lock. It must not call the store or block.
 	OnFlush func()
 
 	// AroundCommit, if set, wraps the write of each non-empty batch to the engine, for example to

@@ -30,8 +30,6 @@ type Store struct {
 	tidying tidier
 	stall   stallGauge
 	merging *scheduler // of the engine's compactions
-
-	durability durability
 	// committing is held by each commit while the segments may have its records, and the engine does not have their entries yet.
 	committing sync.RWMutex
 
@@ -41,6 +39,7 @@ type Store struct {
 	flushes  atomic.Uint64         // the number of flushes that have ended
 	flushErr atomic.Pointer[error] // the result of the last flush
 
+	durability  durability    // see DurableIndex
 	engineBytes atomic.Uint64 // the size of the engine's files; see KnownBytes
 
 	death struct {
