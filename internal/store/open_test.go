@@ -5,7 +5,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/test/sim/disk"
@@ -133,5 +135,39 @@ func TestOpen_ReleasesTheLockAfterAFailedWrite(t *testing.T) {
 				require.NoError(t, s.Close())
 			}
 		})
+	}
+}
+
+// An engine that fails in Open has already begun to delete old files in the background.
+func TestOpen_DeletesNothingAfterItHasFailed(t *testing.T) {
+	start := overlappingTables(t, 1, false)
+	for writes := int64(0); ; writes++ {
+		fs := start.KillImage()
+		var done atomic.Int64
+		fs.Inject(func(op disk.Op, _ string) error {
+			if op == disk.OpSyncDir && done.Add(1) > writes {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		failed := make(chan struct{})
+		slow := errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpRemove && strings.HasSuffix(op.Path, ".log") {
+				select {
+				case <-failed:
+					t.Errorf("%s is deleted after Open has failed", op.Path)
+				case <-time.After(50 * time.Millisecond):
+				}
+			}
+			return nil
+		}))
+		s, err := Open(Options{FS: slow, Dir: testDir})
+		fs.Inject(nil)
+		if err == nil {
+			require.NoError(t, s.Close())
+			return
+		}
+		close(failed)
+		require.NoError(t, open(t, fs).Close())
 	}
 }

@@ -47,6 +47,30 @@ type engineLock struct{ release func() error }
 // Close implements io.Closer. Further calls return the same result.
 func (l *engineLock) Close() error { return l.release() }
 
+// deletions lets Open stop the deletions of an engine that cannot be closed. They would disturb the next engine in the directory.
+type deletions struct {
+	mu      sync.RWMutex // held for reading during each deletion
+	stopped bool
+}
+
+// stop waits for running deletions, and has later ones skipped.
+func (d *deletions) stop() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stopped = true
+}
+
+// Remove implements vfs.FS. After deletions.stop it leaves the file to the next engine.
+func (f recordsFirst) Remove(name string) error {
+	d := &f.store.deletions
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	if d.stopped {
+		return nil
+	}
+	return f.FS.Remove(name)
+}
+
 // OpenDir implements vfs.FS.
 func (f recordsFirst) OpenDir(name string) (vfs.File, error) {
 	dir, err := f.FS.OpenDir(name)

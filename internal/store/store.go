@@ -51,6 +51,8 @@ type Store struct {
 	torn    string      // the manifest, if its end was damaged at Open
 	damaged atomic.Bool // the store died from a damaged file or a failed rewrite of segments, so the engine can still be closed
 	lock    *engineLock // nil until the engine has locked the directory
+
+	deletions deletions // of the engine's files
 }
 
 // Open opens the store in o.Dir, or creates it. It checks the version of the format. The caller
@@ -81,6 +83,7 @@ func Open(o Options) (*Store, error) {
 		<-s.death.signal
 		err = s.death.err
 		if s.lock != nil && !s.merging.started.Load() { // without compactions, the failed write was the last one
+			s.deletions.stop()
 			err = Join(err, s.lock.Close())
 		}
 		go func() {
