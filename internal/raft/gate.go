@@ -13,12 +13,19 @@ type gate struct {
 	held   []*raftpb.Message
 }
 
-// pass appends to out the messages that may be sent now, and keeps the others, in order.
+// maxHeld limits the messages that wait at the gate. A member with a hung disk answers a heartbeat for each read barrier of a
+// new leader. Raft tolerates the loss of messages, and the newest ones are the most useful.
+const maxHeld = 256
+
+// pass appends to out the messages that may be sent now. It keeps the last maxHeld of the others, in order.
 func (g *gate) pass(out, messages []*raftpb.Message) []*raftpb.Message {
 	for _, m := range messages {
 		if t := m.GetType(); m.GetTerm() <= g.synced || t == raftpb.MsgPreVote || t == raftpb.MsgPreVoteResp {
 			out = append(out, m)
 			continue
+		}
+		if len(g.held) == maxHeld {
+			g.held = g.held[1:]
 		}
 		g.held = append(g.held, m)
 	}

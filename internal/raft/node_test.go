@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"encoding/binary"
 	"fmt"
 	"testing"
 
@@ -96,6 +97,26 @@ func TestTerm_ASyncReleasesNoMessageOfALaterTerm(t *testing.T) {
 	sent := n.Ready().Send
 	require.Len(t, sent, 1)
 	require.EqualValues(t, 4, sent[0].GetTerm())
+}
+
+// The disk hangs in the sync of a new term. The leader of that term sends a heartbeat for each read barrier.
+func TestTerm_AHungSyncHoldsOnlyTheNewestMessages(t *testing.T) {
+	n := follower(t)
+	const barriers = 10_000
+	var appends []*Append
+	for i := range uint64(barriers) {
+		heartbeat := heartbeatFrom(2, 4, 0)
+		heartbeat.Context = binary.LittleEndian.AppendUint64(nil, i+1)
+		require.NoError(t, n.Step(heartbeat))
+		out := n.Ready()
+		require.Empty(t, out.Send)
+		appends = append(appends, out.Appends...)
+	}
+	require.Len(t, appends, 1)
+	require.NoError(t, n.Appended(appends[0]))
+	sent := n.Ready().Send
+	require.Equal(t, maxHeld, len(sent))
+	require.EqualValues(t, barriers, binary.LittleEndian.Uint64(sent[maxHeld-1].GetContext()))
 }
 
 func TestVote_InAKnownTermIsSynced(t *testing.T) {
