@@ -51,8 +51,6 @@ const (
 	// If Ticked was not called for an election timeout, a renewal must first confirm the leadership. leastDoubt takes the
 	// place of an election timeout that is shorter.
 	leastDoubt = 500 * time.Millisecond
-	// candidacy is the number of election timeouts for which a member may be a candidate in one term.
-	candidacy = 2
 
 	// MostRevokedKeys limits the keys of the leases that are being revoked at the same time, because other writes wait
 	// for their deletion. A lease with more keys is revoked alone.
@@ -152,13 +150,15 @@ func (k *Keeper) ExpectedTerm() uint64 { return k.expected }
 // term. Each lease gets its remaining TTL from the log plus the extension. The TTL of a lease
 // that was granted since BecomeLeader counts from the grant. If there are very many leases,
 // their deadlines are spread out.
+//
+// The first renewal needs ConfirmLeader, because the member may have been suspended and replaced since its election.
 func (k *Keeper) Promote(term uint64, v *View, now time.Duration) {
 	var young map[int64]time.Duration
 	if k.expected == term {
 		young = k.young
 	}
 	k.Demote()
-	k.term, k.confirmed, k.proven = term, now, now
+	k.term, k.confirmed, k.proven = term, k.tooOld(now), k.tooOld(now)
 	k.held = make(map[int64]*tenure, v.Len())
 	k.queue = make(queue, 0, v.Len())
 	v.Each(func(l Lease) bool {
@@ -306,16 +306,18 @@ func (k *Keeper) MissedTicks(now time.Duration) {
 
 // mayBeReplaced reports whether no tick or barrier has confirmed the leadership for an election timeout, or for leastDoubt
 // if that is longer. Only ConfirmLeader clears that state: a later tick proves nothing.
-func (k *Keeper) mayBeReplaced(now time.Duration) bool {
-	return now-k.confirmed > max(k.pace.Extension, leastDoubt)
+func (k *Keeper) mayBeReplaced(now time.Duration) bool { return k.confirmed <= k.tooOld(now) }
+
+// tooOld returns the latest time of a confirmation that no longer counts.
+func (k *Keeper) tooOld(now time.Duration) time.Duration {
+	return now - max(k.pace.Extension, leastDoubt) - 1
 }
 
 // DoubtLeader makes renewals wait for ConfirmLeader. It is called during a transfer of the leadership: the next
-// leader begins without an election timeout, while this one may go on ticking for two. The target may still win
-// after the transfer is aborted, so ticks confirm nothing until its candidacy has ended.
+// leader begins without an election timeout, while this one may go on ticking for two. A target with a slow disk or link
+// may win long after the transfer is aborted, so ticks confirm nothing for the rest of the term.
 func (k *Keeper) DoubtLeader(now time.Duration) {
-	k.missed = now + candidacy*k.pace.Extension
-	k.confirmed = min(k.confirmed, now-max(k.pace.Extension, leastDoubt)-1)
+	k.confirmed, k.missed = min(k.confirmed, k.tooOld(now)), never
 }
 
 // ConfirmLeader records that this member is known to lead in Term now.

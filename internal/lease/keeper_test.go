@@ -20,6 +20,7 @@ func viewOf(leases ...Lease) *View {
 func promoted(p Pace, leases ...Lease) *Keeper {
 	k := NewKeeper(p)
 	k.Promote(1, viewOf(leases...), 0)
+	k.ConfirmLeader(0)
 	return k
 }
 
@@ -432,12 +433,11 @@ func TestRenewal_ConfirmsLeadershipWhileTheTargetOfATransferMayWin(t *testing.T)
 	k := promoted(Pace{Extension: time.Second}, Lease{1, 60, 0})
 	k.DoubtLeader(0)
 	k.MissedTicks(0) // must not shorten the doubt
-	for at, want := range []Renewal{LeadershipUnconfirmed, LeadershipUnconfirmed, Renewed} {
-		now := seconds(int64(at))
+	for now := time.Duration(0); now < time.Hour; now += 30 * time.Second {
 		k.ConfirmLeader(now)
 		k.Ticked(now + time.Second)
 		_, came, _ := k.Renew(1, now+time.Second+1)
-		require.Equal(t, want, came, "confirmed after %v", now)
+		require.Equal(t, LeadershipUnconfirmed, came, "confirmed after %v", now)
 	}
 }
 

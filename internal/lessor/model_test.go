@@ -71,6 +71,7 @@ func newModel(t *testing.T) *model {
 	m.submitRevoke(-1) // depose needs a committed entry with data
 	m.commit(1)
 	m.tick()
+	m.confirm()
 	return m
 }
 

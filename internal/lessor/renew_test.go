@@ -288,6 +288,8 @@ func TestRenew_NeedsABarrierAfterMissedTicks(t *testing.T) {
 	for stall, want := range map[time.Duration]lease.Renewal{0: lease.Renewed, 700 * time.Millisecond: lease.LeadershipUnconfirmed} {
 		m := lead(t)
 		m.grant(1, 3600)
+		m.tick()
+		m.confirm()
 		for i := range 20 {
 			if i == 15 {
 				m.pass(stall)
@@ -356,12 +358,26 @@ func TestRenew_NeedsAMajorityIfAnotherMemberMayLead(t *testing.T) {
 			m := lead(t, 2)
 			m.grant(1, 3600)
 			m.tick()
+			m.confirm()
 			synctest.Wait()
 			c.prepare(m)
 			_, err := m.RenewHere(t.Context(), c.id)
 			require.ErrorIs(t, err, c.want, name)
 		})
 	}
+}
+
+// The member is suspended between its election and the promotion of its Keeper. Another member may lead by now.
+func TestRenew_NeedsAMajorityAfterALatePromotion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := lead(t, 2)
+		m.grant(1, 3600)
+		synctest.Wait()
+		m.cut.Store(true)
+		m.now.Add(int64(8 * time.Second))
+		_, err := m.RenewHere(t.Context(), 1)
+		require.ErrorIs(t, err, errs.NotPrimaryLessor)
+	})
 }
 
 // renewExpired starts the renewal of a lease that has expired and is not revoked yet. It needs a bubble of synctest.

@@ -66,6 +66,8 @@ func TestRenew_IgnoresALostRevocation(t *testing.T) {
 		m.depose(0)
 		m.elect()
 		m.commit(1)
+		m.tick()
+		m.confirm()
 		require.NoError(t, m.renewAndCancel(1), "the renewal must not wait")
 	})
 }
