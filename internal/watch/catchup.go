@@ -70,10 +70,7 @@ func (h *Hub) slice(s *Stream, f *finding) (newest, open bool) {
 	case errors.Is(err, errTooMuch):
 		s.share = max(1, len(f.list)/2)
 	case err != nil:
-		h.mu.Lock()
-		s.behind = false
-		h.mu.Unlock()
-		s.sink.End(err)
+		s.sink.End(err) // s.behind stays set, so that no other goroutine uses s.found
 		return false, false
 	default:
 		next = f.skip(next)
