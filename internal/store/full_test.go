@@ -108,6 +108,31 @@ func closeWhileACompactionFails(t *testing.T, closeStore func(*Store) error) {
 	ends(t, func() error { return closeStore(s) })
 }
 
+func TestClose_WaitsForACompactionThatFindsDamage(t *testing.T) {
+	fs := overlapping(t)
+	begun, closing := make(chan struct{}), make(chan struct{})
+	var once sync.Once
+	var s *Store
+	s, err := Open(Options{Dir: testDir, DisableAutomaticCompactions: true, FS: errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, tableSuffix) {
+			once.Do(func() {
+				close(begun)
+				<-closing
+				s.damage(errors.New("a table is damaged"))
+				time.Sleep(100 * time.Millisecond)
+			})
+		}
+		return nil
+	}))})
+	require.NoError(t, err)
+	go func() { _ = s.db.Compact(context.Background(), []byte{0}, []byte{recordEnd}, false) }()
+	<-begun
+	time.AfterFunc(100*time.Millisecond, func() { close(closing) })
+	require.ErrorContains(t, returns(t, s.Close), "a table is damaged")
+	require.NoError(t, open(t, fs).Close())
+	require.ErrorIs(t, s.Close(), ErrDead)
+}
+
 // The disk takes long for a write of the manifest, which fails then. A call that waits for the end of the write returns, so that the member
 // can stop.
 func TestDiskBytes_EndsAfterAFailedWriteOfTheManifest(t *testing.T) {

@@ -50,6 +50,7 @@ type Store struct {
 	failing sync.Once   // closes reader.failed
 	torn    string      // the manifest, if its end was damaged at Open
 	damaged atomic.Bool // the store died from a damaged file or a failed rewrite of segments, so the engine can still be closed
+	closed  atomic.Bool // closeFiles was called
 	lock    *engineLock // nil until the engine has locked the directory
 
 	deletions deletions // of the engine's files
@@ -313,8 +314,8 @@ func (s *Store) Close() error {
 		return s.closeDead()
 	}
 	var failed error
-	if dead := s.await(func() { failed = s.closeFiles(!s.opts.ReadOnly) }); dead != nil {
-		return Join(err, dead)
+	if s.await(func() { failed = s.closeFiles(!s.opts.ReadOnly) }) != nil {
+		return Join(err, s.closeDead()) // a compaction may find damage while the engine waits for its end
 	}
 	s.die(errors.New("closed"), false)
 	return errors.Join(err, failed)
@@ -347,8 +348,11 @@ func (s *Store) abandon() error {
 	}
 }
 
-// closeFiles closes the engine and the segments. If sealed is set, it seals the newest segment.
+// closeFiles closes the engine and the segments. If sealed is set, it seals the newest segment. Further calls do nothing.
 func (s *Store) closeFiles(sealed bool) error {
+	if s.closed.Swap(true) {
+		return nil
+	}
 	s.tidying.stop()
 	s.stall.samplers.Wait()
 	return errors.Join(s.db.Close(), s.records.Close(sealed))
