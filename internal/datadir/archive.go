@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"strings"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -213,7 +214,10 @@ func unpackFile(fs vfs.FS, dir string, r io.Reader, most int64, rest func()) (in
 		return 0, fmt.Errorf("%w: the sum of %q is wrong", errArchive, name)
 	}
 	// The checksum covers only the transfer. The file may already have been damaged on the sender's disk.
-	if err := store.VerifyFile(fs, fs.PathJoin(dir, string(name)), rest); err != nil {
+	switch err := store.VerifyFile(fs, fs.PathJoin(dir, string(name)), rest); {
+	case errors.As(err, new(syscall.Errno)): // a failure of this machine
+		return 0, fmt.Errorf("datadir: receive %q: %w", name, err)
+	case err != nil:
 		return 0, fmt.Errorf("%w: it was damaged before it was sent: %w", errArchive, err)
 	}
 	return size, nil

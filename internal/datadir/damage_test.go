@@ -1,8 +1,10 @@
 package datadir
 
 import (
+	"bytes"
 	"crypto/rand"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -75,5 +77,25 @@ func TestReceive_StoreThatWasDamagedAtTheSenderIsRefused(t *testing.T) {
 				require.NoError(t, d.Close())
 			}
 		})
+	}
+}
+
+func TestReceive_FailureOfTheReceiverIsNoDamageAtTheSender(t *testing.T) {
+	for op, failure := range map[disk.Op]error{disk.OpOpen: syscall.EMFILE, disk.OpRead: syscall.EIO} {
+		fs := disk.New()
+		d := openMember(t, fs, 1)
+		archive := archiveOf(t, d)
+		fs.Inject(func(o disk.Op, path string) error {
+			if o == op && strings.HasSuffix(path, ".sst") && !strings.HasPrefix(path, d.Store().Dir()) {
+				return failure
+			}
+			return nil
+		})
+		err := d.Receive(9, 3, bytes.NewReader(archive))
+		fs.Inject(nil)
+		require.ErrorIs(t, err, failure)
+		require.NotErrorIs(t, err, errArchive)
+		require.NoError(t, d.Log.Close())
+		require.NoError(t, d.Close())
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -191,4 +192,19 @@ func TestOpen_TakesNoLeaseIDForARecordOfTheManifest(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, desc.ManifestFilename, s.Torn())
 	require.NoError(t, s.Close())
+}
+
+func TestDamage_IsNotReportedForAFileThatCannotBeOpened(t *testing.T) {
+	fs := overlapping(t)
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpOpen && (strings.HasSuffix(path, tableSuffix) || strings.Contains(path, optionsPrefix)) {
+			return syscall.EMFILE
+		}
+		return nil
+	})
+	_, opened := Open(Options{FS: fs, Dir: testDir})
+	for _, err := range []error{opened, Verify(t.Context(), fs, testDir, nil)} {
+		require.ErrorIs(t, err, syscall.EMFILE)
+		require.NotContains(t, err.Error(), "damaged")
+	}
 }

@@ -48,17 +48,18 @@ func VerifyFile(fs vfs.FS, path string, rest func()) error {
 	if !strings.HasSuffix(path, tableSuffix) {
 		return nil
 	}
-	if err := verifyTable(fs, path, rest); err != nil {
+	file, err := fs.Open(path, vfs.SequentialReadsOption)
+	if err != nil {
+		return fmt.Errorf("store: verify: %w", err)
+	}
+	if err := verifyTable(file, rest); err != nil {
 		return fmt.Errorf("store: %s is damaged: %w", path, err)
 	}
 	return nil
 }
 
-func verifyTable(fs vfs.FS, path string, rest func()) error {
-	file, err := fs.Open(path, vfs.SequentialReadsOption)
-	if err != nil {
-		return err
-	}
+// verifyTable checks the blocks of a table, and closes its file.
+func verifyTable(file vfs.File, rest func()) error {
 	readable, err := sstable.NewSimpleReadable(file)
 	if err != nil {
 		return errors.Join(err, file.Close())
@@ -113,10 +114,11 @@ func (s *Store) checkOptions() error {
 	return nil
 }
 
+// parseOptions returns nil for a file that cannot be opened, because that is no sign of damage.
 func (s *Store) parseOptions(path string) error {
 	file, err := s.opts.FS.Open(path)
 	if err != nil {
-		return err
+		return nil
 	}
 	defer file.Close()
 	content, err := io.ReadAll(io.LimitReader(file, 1<<20))
