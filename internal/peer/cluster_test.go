@@ -32,6 +32,7 @@ var hasty = timing{
 	probe:      20 * time.Millisecond,
 	post:       time.Minute,
 	bulk:       time.Minute,
+	stored:     time.Hour,
 	farewell:   500 * time.Millisecond,
 }
 

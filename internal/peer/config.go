@@ -134,6 +134,7 @@ type timing struct {
 	probe      time.Duration // between two probes
 	post       time.Duration // bounds a message over the pipeline, and a probe
 	bulk       time.Duration // bounds each read and each write of a snapshot, and the silence of its receiver
+	stored     time.Duration // bounds the wait for the answer to a snapshot, from its last byte
 	farewell   time.Duration // time allowed for the last messages to a removed member
 }
 
@@ -146,5 +147,6 @@ var usual = timing{
 	probe:      4 * time.Second,
 	post:       10 * time.Second,
 	bulk:       30 * time.Second,
+	stored:     10 * time.Minute,
 	farewell:   time.Second, // about an election
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -54,7 +55,7 @@ func (l *link) routineSnapshot(m *raftpb.Message) {
 }
 
 // postSnapshot waits for the answer as long as the receiver answers probes, because it may take a long time to make the
-// state durable.
+// state durable. timing.stored limits that wait, so that a receiver with a hung disk does not block snapshots for other members.
 func (l *link) postSnapshot(m *raftpb.Message) error {
 	members, content, err := l.t.cfg.OpenSnapshot(m, SnapshotFormat(l.format.Load()))
 	if err != nil {
@@ -91,16 +92,21 @@ func (l *link) postSnapshot(m *raftpb.Message) error {
 	return nil
 }
 
-var errSilent = errors.New("the receiver has stopped answering probes")
+var (
+	errSilent   = errors.New("the receiver has stopped answering probes")
+	errUnstored = errors.New("the receiver has not stored the snapshot in time: check its disk")
+)
 
-// whileAlive returns a context that ends with the link, or if the URL falls silent after sent is closed. Before that, the
-// timeouts of the writes detect a frozen receiver. TCP's keep-alive does not: the kernel answers it. The caller must call stop.
+// whileAlive returns a context that ends with the link, or after sent is closed if the receiver stops answering probes or
+// timing.stored passes. Before that, the timeouts of the writes detect a frozen receiver. TCP's keep-alive does not: the kernel
+// answers it. The caller must call stop.
 func (l *link) whileAlive(url string, sent <-chan struct{}) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(l.ctx)
 	var probing sync.WaitGroup
 	probing.Go(func() {
 		select {
 		case <-sent:
+			defer time.AfterFunc(l.t.timing.stored, func() { cancel(errUnstored) }).Stop()
 			l.awaitSilence(ctx, url)
 			cancel(errSilent)
 		case <-ctx.Done():

@@ -167,6 +167,22 @@ func TestSnapshot_FailsIfNotDelivered(t *testing.T) {
 	soon(t, func() bool { return a.sentOK.Load() == 1 })
 }
 
+// The receiver answers probes, but its disk hangs after the last byte.
+func TestSnapshot_FailsIfTheReceiverNeverStoresIt(t *testing.T) {
+	a, b := pair(t)
+	a.timing.stored = 100 * time.Millisecond
+	hung := make(chan struct{})
+	defer close(hung)
+	a.open = func(*raftpb.Message) (io.ReadCloser, error) { return newContent(100, io.EOF), nil }
+	b.receive = func(_ *raftpb.Message, r io.Reader) error {
+		_, err := io.Copy(io.Discard, r)
+		<-hung
+		return err
+	}
+	a.Send([]*raftpb.Message{snapOf(1, 2, 9)})
+	soon(t, func() bool { return a.sentFail.Load() == 1 })
+}
+
 func TestOneSnapshotAtATime(t *testing.T) {
 	a, b := pair(t)
 	body := newContent(100, io.EOF)

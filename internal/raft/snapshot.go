@@ -75,13 +75,18 @@ func (n *Node) reportFailed() {
 
 // Unpin stops keeping the log for a snapshot if its receiver has caught up to its index, needs
 // another snapshot or is not active, or if this member does not lead any more. During the transfer the
-// receiver need not be active, unless another member waits for a snapshot.
+// receiver need not be active, unless another member waits for a snapshot. The waiting member does not wait for the
+// receiver's install either, because that may hang with its disk.
 func (n *Node) Unpin() {
 	if n.sending == 0 {
 		return
 	}
 	for _, p := range n.Progress() {
-		if p.ID == n.sending && (p.Active || p.receiving && !n.log.wanted) && p.Match < n.log.pin && !p.lost {
+		keepsTurn := p.Active || p.receiving
+		if n.log.wanted {
+			keepsTurn = p.Active && p.receiving
+		}
+		if p.ID == n.sending && keepsTurn && p.Match < n.log.pin && !p.lost {
 			return
 		}
 	}

@@ -90,6 +90,39 @@ func TestSnapshot_ARefusingMemberDoesNotTakeEveryCopy(t *testing.T) {
 	require.Equal(t, leader.node.Status().Applied, c.all[4].node.Status().Applied)
 }
 
+// Both members that lag hang in the install of a snapshot, and answer heartbeats meanwhile.
+func TestSnapshot_AHungInstallDelaysNoOtherMember(t *testing.T) {
+	c := newSites(t, 5, false)
+	leader, id := c.elect(1), uint64(1000)
+	c.down[4], c.down[5] = true, true
+	for i := range 28 {
+		if i < 3 {
+			c.put(leader, &id, 4000, 1)
+		}
+		c.tick()
+	}
+	lagging := []*site{c.all[4], c.all[5]}
+	c.down[4], c.down[5], lagging[0].hold, lagging[1].hold = false, false, true, true
+	for range 50 {
+		c.tick()
+	}
+	for range 8 { // more than the leader keeps for other followers
+		c.put(leader, &id, 12, 1<<20)
+		c.tick()
+	}
+	for _, s := range lagging {
+		require.Len(t, s.s.install, 1)
+		s.hold = false
+	}
+	c.lose = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgSnap } // the leader must have kept the log for both
+	for range 50 {
+		c.tick()
+	}
+	for _, s := range lagging {
+		require.Equal(t, leader.node.Status().Applied, s.node.Status().Applied)
+	}
+}
+
 // The appends of the leader arrive faster than the third member syncs them.
 func TestProposals_LeaveAFollowerWithASlowDisk(t *testing.T) {
 	c := newSites(t, 3, false)
