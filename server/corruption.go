@@ -305,25 +305,9 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 	for _, one := range m.state.View().Members.Members {
 		if one.ID != m.state.Data.Identity.MemberID {
 			ask = append(ask, one)
-			others = append(others, otherHash{id: one.ID})
 		}
 	}
-	began := time.Now()
-	if own, _, err = m.service.HashKV(ctx, revision); err != nil || len(ask) == 0 {
-		return own, others, err
-	}
-	if own.Disputed {
-		return own, nil, nil
-	}
-	// The other members need about as long for their hashes as this one did.
-	asking, cancel := context.WithTimeout(ctx, hashTimeout+time.Since(began))
-	defer cancel()
-	for round := 1; !m.askHashes(asking, own, ask, others) && revision == 0 && round < hashRounds && pause(asking); round++ {
-		if own, _, err = m.service.HashKV(ctx, revision); err != nil {
-			return own, others, err
-		}
-	}
-	if err := ctx.Err(); err != nil {
+	if own, others, err = m.collectHashes(ctx, revision, ask); err != nil || len(others) == 0 {
 		return own, others, err
 	}
 	found := m.askIncomparable(ctx, ask, others)
@@ -344,22 +328,47 @@ func (m *Member) compareHashes(ctx context.Context, revision int64) (own mvcc.Ha
 	return own, others, nil
 }
 
-// askHashes asks all other members concurrently for their hashes at own.Revision, and stores them
-// in others. It reports whether all are comparable with own.
-func (m *Member) askHashes(ctx context.Context, own mvcc.Hash, ask []member.Member, others []otherHash) bool {
+// collectHashes returns the hashes of this member and of the members in ask; for a disputed hash it asks none. At the
+// revision 0 it tries again while a hash is missing. It returns the round with the most hashes, because the time may
+// run out in a later one.
+func (m *Member) collectHashes(ctx context.Context, revision int64, ask []member.Member) (own mvcc.Hash, others []otherHash, err error) {
+	began := time.Now()
+	if own, _, err = m.service.HashKV(ctx, revision); err != nil || len(ask) == 0 || own.Disputed {
+		return own, nil, err
+	}
+	// The other members need about as long for their hashes as this one did.
+	asking, cancel := context.WithTimeout(ctx, hashTimeout+time.Since(began))
+	defer cancel()
+	others, known := m.askHashes(asking, own, ask)
+	for round := 1; known < len(ask) && revision == 0 && round < hashRounds && pause(asking); round++ {
+		next, _, err := m.service.HashKV(ctx, revision)
+		if err != nil {
+			return own, others, err
+		}
+		if theirs, n := m.askHashes(asking, next, ask); n >= known {
+			own, others, known = next, theirs, n
+		}
+	}
+	return own, others, ctx.Err()
+}
+
+// askHashes asks members concurrently for their hashes at own.Revision. known is the number of those that are comparable with own.
+func (m *Member) askHashes(ctx context.Context, own mvcc.Hash, ask []member.Member) (others []otherHash, known int) {
+	others = make([]otherHash, len(ask))
 	answers := make(chan bool, len(ask))
 	for i, one := range ask {
-		others[i].known = false
 		go func() {
-			others[i].hash, others[i].known = m.askHash(ctx, own, one)
-			answers <- others[i].known
+			hash, ok := m.askHash(ctx, own, one)
+			others[i] = otherHash{id: one.ID, hash: hash, known: ok}
+			answers <- ok
 		}()
 	}
-	all := true
 	for range ask {
-		all = <-answers && all
+		if <-answers {
+			known++
+		}
 	}
-	return all
+	return others, known
 }
 
 // askHash requests a member's hash at own.Revision, and retries while the member lags. ok reports

@@ -3,6 +3,10 @@ package server
 import (
 	"context"
 	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -12,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"etcd.alt/api/etcdserverpb"
+	membership "etcd.alt/internal/member"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/store"
 	"etcd.alt/test/member"
@@ -116,6 +121,37 @@ func TestCorruptionCheck_PassesWithoutTheOthers(t *testing.T) {
 	took := member.Stopwatch(t)
 	require.NoError(t, members[i].checkInitialHash(t.Context()))
 	require.Less(t, took(), hashTimeout)
+}
+
+// One member is down, so the check tries again. The other one answers only once, as if the time ran out during its next hash.
+func TestCorruptionCheck_KeepsTheHashesOfAnEarlierRound(t *testing.T) {
+	t.Parallel()
+	members := startAll(t, steadyClusterOf(t, 2))
+	tamper(t, members[1], putKeys(t, members[0], "a"))
+	other, _ := members[0].state.View().Members.Get(members[1].state.Data.Identity.MemberID)
+	target, err := url.Parse(other.PeerURLs[0])
+	require.NoError(t, err)
+	ln, err := net.Listen("tcp", member.FreeAddress(t))
+	require.NoError(t, err)
+	var asked atomic.Int64
+	once := &httptest.Server{Listener: ln, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if asked.Add(1) > 1 {
+			w.WriteHeader(http.StatusGatewayTimeout)
+			return
+		}
+		httputil.NewSingleHostReverseProxy(target).ServeHTTP(w, r)
+	})}}
+	once.Start()
+	defer once.Close()
+	down := other
+	other.PeerURLs, down.PeerURLs = []string{once.URL}, []string{"http://" + member.FreeAddress(t)}
+
+	own, others, err := members[0].collectHashes(t.Context(), 0, []membership.Member{other, down})
+	require.NoError(t, err)
+	require.EqualValues(t, hashRounds, asked.Load())
+	require.True(t, others[0].known)
+	require.NotEqual(t, own.Hash, others[0].hash)
+	require.False(t, others[1].known)
 }
 
 // otherHashes returns the hashes of the members 2, 3 and so on. The hash 0 stands for an unknown one.
