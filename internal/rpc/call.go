@@ -46,6 +46,7 @@ type Call struct {
 	headersSent bool
 	ended       bool // endBlock follows the queue
 	lingers     bool // everything is sent, but the client has not closed its half (web only)
+	held        bool // it waits in conn.held
 	delayed     bool // it counts in conn.delayed
 	code        codes.Code
 
@@ -474,6 +475,9 @@ func (c *Conn) closeLocked(call *Call) {
 	if call.early > 0 {
 		c.mu.in.partial -= call.early
 		call.early = 0
+	}
+	if call.held {
+		c.abandonLocked(call)
 	}
 	c.ungrantLocked(call)
 	c.mu.in.lent -= call.lent

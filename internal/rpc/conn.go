@@ -69,6 +69,8 @@ type Conn struct {
 		kickOn  [numLanes]bool // interrupt the read when there is room for held calls
 		batch   *Batch
 
+		abandoned int64 // request bytes of the held calls that have ended since the last sweep of all lanes
+
 		drainPhase drainPhase
 		lastID     uint32 // the last stream that was opened as a call, or answered by refuse
 		drainAt    int64  // when to stop waiting for the answer to the drain PING
@@ -294,6 +296,9 @@ func (c *Conn) settle() error {
 			}
 		}
 		c.mu.Lock()
+		for c.sweepDueLocked() {
+			c.sweepLanesLocked()
+		}
 		c.flushLocked()
 		for c.mu.out.backlog() > c.s.limits.WriteBuffer && !c.mu.dead {
 			c.room.Wait()

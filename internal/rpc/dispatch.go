@@ -410,6 +410,7 @@ func (call *Call) admit() bool {
 	}
 	c.mu.Lock()
 	open := !call.answered && !call.closed
+	call.held = false
 	c.mu.Unlock()
 	return open
 }

@@ -62,6 +62,11 @@ func (c *Conn) ready(call *Call, bytes int64, room bool) {
 		call.asm.buf = append(call.asm.buf[:0], call.payload...)
 		call.payload, call.inFrame = call.asm.buf, false
 	}
+	c.mu.Lock()
+	if call.held = true; call.closed {
+		c.abandonLocked(call)
+	}
+	c.mu.Unlock()
 	h := &c.held[call.lane()]
 	if h.calls = append(h.calls, call); len(h.calls) > h.sweepAt {
 		c.sweepHeld(h)
@@ -83,6 +88,27 @@ func (c *Conn) sweepHeld(h *heldCalls) {
 	}
 	clear(h.calls[len(kept):])
 	h.calls, h.sweepAt = kept, fewHeld+2*len(kept)
+}
+
+// abandonLocked is called when a held call ends. Its request keeps a part of the connection's window until a sweep, which
+// only the connection's goroutine can do.
+func (c *Conn) abandonLocked(call *Call) {
+	if c.mu.abandoned += call.owed; c.sweepDueLocked() {
+		c.kickLocked()
+	}
+}
+
+// sweepDueLocked reports whether held calls that have ended keep too much of the connection's window.
+func (c *Conn) sweepDueLocked() bool { return c.mu.abandoned > int64(c.s.limits.ConnWindow)/8 }
+
+// sweepLanesLocked calls sweepHeld for all lanes. It releases the lock meanwhile.
+func (c *Conn) sweepLanesLocked() {
+	c.mu.abandoned = 0
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	for l := range numLanes {
+		c.sweepHeld(&c.held[l])
+	}
 }
 
 // runHeld runs held calls for the time of one InlineBudget. Of the lanes that have room, the one with the oldest

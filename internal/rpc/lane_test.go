@@ -1,12 +1,19 @@
 package rpc
 
 import (
+	"context"
+	"net/http"
 	"strconv"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/http2"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const unreadBytes = 2 << 20
@@ -93,4 +100,48 @@ func TestLargeLane_AResetAdmitsTheWaitersOfAllLanes(t *testing.T) {
 	p.fr.WriteRSTStream(1, http2.ErrCodeCancel)
 	p.push()
 	eventually(t, "a large and the small call have room", func() bool { return admitted.Load() == 2 })
+}
+
+// Writes wait for a majority, and the client repeats a large one with a short timeout.
+func TestHeldCalls_ReturnTheirWindowWhenTheyEnd(t *testing.T) {
+	h := start(t)
+	cc := dial(t, h)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
+	defer cancel()
+	waiting.Go(func() { _, _ = call(t.Context(), cc, "Write", "x") })
+	first := <-h.kept
+	defer first.Flush()
+	defer first.Reply(rawMessage("x"))
+	require.True(t, first.ReserveReply(2<<20, nil))
+	for range 10 {
+		short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+		_, err := call(short, cc, "Write", strings.Repeat("v", 1<<20))
+		cancel()
+		require.Equal(t, codes.DeadlineExceeded, status.Code(err))
+	}
+	_, err := call(ctx, cc, "Echo", strings.Repeat("v", 1<<20))
+	require.NoError(t, err)
+	require.Empty(t, h.kept)
+}
+
+// A JSON response ends and releases its reservation. Its window is closed, so the connection writes nothing.
+func TestHeldCalls_RunWhenAReservationIsReleased(t *testing.T) {
+	finish := make(chan struct{})
+	h := localDoor(t, func(w http.ResponseWriter, r *http.Request) {
+		r.Context().Value(callKey{}).(*Call).ReserveReply(2<<20, nil)
+		_, _ = w.Write(make([]byte, 2*webBuffer))
+		select {
+		case <-finish:
+		case <-r.Context().Done():
+		}
+	})
+	p := rawDial(t, h, window(0))
+	p.request(1, ":method", "GET")
+	p.push()
+	p.until("the headers", func(e event) bool { return e.id == 1 && e.typ == http2.FrameHeaders })
+	p.wantHeld(h, 3)
+	close(finish)
+	eventually(t, "the held call runs", func() bool { return len(h.kept) == 1 })
 }

@@ -80,6 +80,7 @@ func (c *Conn) madeLocked(call *Call) {
 		c.mu.rooms[call.lane()].promised -= call.promised
 		call.promised = 0
 		c.giveRoomLocked()
+		c.kickForHeldLocked() // if the client's window is closed, no write follows
 	}
 }
 
