@@ -23,3 +23,15 @@ func TestArchive_NamesTheRestoreOfItsMember(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEmpty(t, history)
 }
+
+func TestArchive_BaseHasItsAge(t *testing.T) {
+	t.Parallel()
+	m := start(t, clusterOf(t, 1)[0])
+	began := time.Now()
+	base, err := m.archiveBase()
+	require.NoError(t, err)
+	defer base.Close()
+	age := base.Age()
+	require.Positive(t, age)
+	require.LessOrEqual(t, age, time.Since(began))
+}

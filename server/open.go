@@ -86,6 +86,7 @@ func (m *Member) openState(ctx context.Context) error {
 			RoomToReceive:    m.roomBy((*space.Watch).AdmitSnapshot),
 			Pace:             m.pace,
 			AroundCheckpoint: m.counts.AroundCheckpoint,
+			Now:              time.Now,
 		},
 		Opened:       m.logTornTail,
 		CacheBytes:   c.cacheLimit(memory.Usable),

@@ -105,15 +105,17 @@ func (h *history) request(r *etcdserverpb.InternalRaftRequest) []*raftpb.Entry {
 // state is the present state of a history as a snapshot file.
 type state struct {
 	*backup.Snapshot
-	at *machine.View
+	at  *machine.View
+	age time.Duration
 }
 
 func (s *state) Position() (uint64, int64) { return s.at.Applied, s.at.Keys.Revision }
+func (s *state) Age() time.Duration        { return s.age }
 func (s *state) Close() error              { return nil }
 
 func (h *history) snapshot() (Snapshot, error) {
 	s, err := backup.New(h.store)
-	return &state{s, h.machine.View()}, err
+	return &state{Snapshot: s, at: h.machine.View()}, err
 }
 
 func (h *history) options(fs *disk.FS) Options {

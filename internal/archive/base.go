@@ -62,7 +62,7 @@ func (w *Writer) base(stop <-chan struct{}) error {
 		return err
 	}
 	index, revision := s.Position()
-	path := w.o.FS.PathJoin(w.o.Dir, baseName(index, revision, w.o.Now()))
+	path := w.o.FS.PathJoin(w.o.Dir, baseName(index, revision, w.o.Now().Add(-s.Age())))
 	if err := store.Join(w.save(s, path, stop), s.Close()); err != nil {
 		return errors.Join(err, w.o.FS.RemoveAll(path+partSuffix))
 	}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bytes"
 	"io"
 	"testing"
 	"time"
@@ -81,3 +82,37 @@ func TestRestore_WithAWrongClock(t *testing.T) {
 		}
 	}
 }
+
+// The verification of a large store takes minutes, and the last write comes at its beginning.
+func TestRestore_AfterASlowBaseReportsNoWrongClock(t *testing.T) {
+	h, fs, now := newHistory(t), disk.New(), time.Unix(1_000_000, 0)
+	var w *Writer
+	o := h.options(fs)
+	o.Now = func() time.Time { return now }
+	o.Base = func() (Snapshot, error) {
+		s, err := h.snapshot()
+		var file bytes.Buffer
+		if err == nil {
+			_, err = s.WriteTo(&file)
+		}
+		w.Take(h.put(nil))
+		now, s.(*state).age = now.Add(3*time.Minute), 3*time.Minute
+		return written{s, &file}, err
+	}
+	w = NewWriter(o, h.log, 1)
+	require.NoError(t, w.Write())
+	require.NoError(t, w.AddBase(nil))
+	require.NoError(t, w.Write())
+	got, err := Restore(fs, "archive", Moment{Time: now, Now: now}, "scratch", io.Discard)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, got.Revision)
+	require.Zero(t, got.BeforeSetBack)
+}
+
+// written is a Snapshot that later writes to its store do not change.
+type written struct {
+	Snapshot
+	file *bytes.Buffer
+}
+
+func (s written) WriteTo(w io.Writer) (int64, error) { return s.file.WriteTo(w) }

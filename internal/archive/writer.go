@@ -42,6 +42,8 @@ type Options struct {
 type Snapshot interface {
 	// Position returns the index of that entry, and the revision.
 	Position() (index uint64, revision int64)
+	// Age returns the time since the state was copied. Later entries were applied meanwhile.
+	Age() time.Duration
 	io.WriterTo
 	io.Closer
 }

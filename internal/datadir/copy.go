@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
@@ -21,6 +22,7 @@ type Copy struct {
 	Applied store.Applied
 
 	data  *Data
+	made  time.Time // before the verification, which may take minutes
 	dir   string
 	fatal error // the error from OnFatal; set before the failing read returns
 }
@@ -44,6 +46,9 @@ func (d *Data) StopCopies() { d.stopCopies(errs.Stopped) }
 
 // CopyContext returns the context for other long work on a copy or a snapshot. StopCopies ends it with the cause errs.Stopped.
 func (d *Data) CopyContext() context.Context { return d.copies }
+
+// Age returns the time since the state was copied.
+func (c *Copy) Age() time.Duration { return c.data.options.Now().Sub(c.made) }
 
 // Close closes the store of the copy and deletes it. It also returns the error of any read that
 // has found damage.
@@ -69,6 +74,7 @@ func (c *Copy) make(ctx context.Context) error {
 	if err := from.Checkpoint(c.dir); err != nil {
 		return err
 	}
+	c.made = d.options.Now()
 	if err := store.Verify(ctx, d.directory.fs, c.dir, d.options.Pace()); err != nil {
 		return fmt.Errorf("datadir: the store in %s: %w", from.Dir(), err)
 	}

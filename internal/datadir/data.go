@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
@@ -55,6 +56,8 @@ type Options struct {
 	// AroundCheckpoint, if set, wraps the making of each copy of the store. It must call copy once and return its
 	// error.
 	AroundCheckpoint func(copy func() error) error
+	// Now, if set, is the clock for Copy.Age. Without it, all ages are 0.
+	Now func() time.Time
 }
 
 // Beginning is the start state of a member.
@@ -107,6 +110,9 @@ func Open(o Options) (*Data, error) {
 	o.Log = dir.log
 	if o.Pace == nil {
 		o.Pace = func() (rest func()) { return nil }
+	}
+	if o.Now == nil {
+		o.Now = func() time.Time { return time.Time{} }
 	}
 	if o.AroundCheckpoint == nil {
 		o.AroundCheckpoint = func(copy func() error) error { return copy() }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
@@ -48,6 +49,9 @@ func (b *Backup) Version() string { return b.file.Version() }
 func (b *Backup) Position() (index uint64, revision int64) {
 	return b.copy.Applied.Index, b.copy.Applied.Revision
 }
+
+// Age returns the time since the state was copied.
+func (b *Backup) Age() time.Duration { return b.copy.Age() }
 
 // WriteTo writes the file to w.
 func (b *Backup) WriteTo(w io.Writer) (int64, error) { return b.file.WriteTo(w) }
