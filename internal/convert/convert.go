@@ -126,7 +126,7 @@ func (c *conversion) finish() error {
 	}
 	switch {
 	case ready && old:
-		return nil // clean or the next conversion deletes the new data
+		return c.checkUnmoved() // the method clean, or the next conversion, deletes the new data
 	case ready:
 		if err := c.checkMoved(); err != nil {
 			return err
@@ -205,6 +205,20 @@ func (c *conversion) checkMoved() error {
 	}
 	return fmt.Errorf("%[1]s has converted data, and the data that it was made from is gone: delete %[1]s to begin without data, or move %[2]s to %[3]s to use it",
 		dir, from, to)
+}
+
+// checkUnmoved returns an error if the conversion that made completeDir has moved the old data aside. memberDir is then
+// new: upstream's etcd has found none, and has begun without data.
+func (c *conversion) checkUnmoved() error {
+	aside, err := c.recorded()
+	if err != nil || aside == "" {
+		return err
+	}
+	if moved, err := c.exists(c.path(aside)); err != nil || !moved {
+		return err
+	}
+	return fmt.Errorf("%[1]s was created after a conversion was cut short, and may lack the earlier data: move %[1]s away to finish the conversion; to keep it, delete %[2]s",
+		c.path(memberDir), c.path(completeDir))
 }
 
 // theirs reports whether the directory has data of upstream's etcd, and none of this program.

@@ -172,6 +172,12 @@ func (a atomic) Names(_ string, n int) int {
 	return 0
 }
 
+// endsRename reports whether a call is the second sync of the rename out of completeDir. A cut before it would leave
+// both names on the simulated disk, whereas a journal commits the whole rename with the first sync.
+func endsRename(op disk.Op, path string) bool {
+	return op == disk.OpSyncDir && strings.HasSuffix(path, completeDir)
+}
+
 // The power is cut before a call of the disk that the conversion makes. The next start ends the
 // conversion, or repeats it. The engine's own calls are left out: it ends the process when one fails.
 func TestFromUpstream_PowerCut(t *testing.T) {
@@ -179,7 +185,7 @@ func TestFromUpstream_PowerCut(t *testing.T) {
 	for at := 1; ; at++ {
 		fs, calls := old.CrashImage(disk.KeepAll{}), 0
 		fs.Inject(func(op disk.Op, path string) error {
-			if op == disk.OpRead || op == disk.OpOpen || strings.Contains(path, "/store-1") {
+			if op == disk.OpRead || op == disk.OpOpen || strings.Contains(path, "/store-1") || endsRename(op, path) && calls < at {
 				return nil
 			}
 			if calls++; calls >= at {
@@ -343,6 +349,9 @@ func TestToUpstream_PowerCut(t *testing.T) {
 	for at := 1; ; at++ {
 		fs, calls := ours.CrashImage(disk.KeepAll{}), 0
 		fs.Inject(func(op disk.Op, path string) error {
+			if endsRename(op, path) && calls < at {
+				return nil
+			}
 			if op != disk.OpRead && op != disk.OpOpen && (strings.Contains(path, "convert") || strings.HasSuffix(path, formerDir)) {
 				if calls++; calls >= at {
 					return errors.New("the power is gone")
@@ -364,6 +373,41 @@ func TestToUpstream_PowerCut(t *testing.T) {
 		require.Equal(t, uint32(2174887916), h.Hash)
 	}
 	require.Greater(t, cuts, 10)
+}
+
+func TestToUpstream_RefusesDataThatWasConvertedForALaterVersion(t *testing.T) {
+	fs := left(t, "stopped")
+	require.NoError(t, convert(fs))
+	o := Options{FS: fs, Path: "data", Logger: zap.NewNop()}
+	require.NoError(t, ToUpstream(o, "3.6.0"))
+	require.NoError(t, ToUpstream(o, "3.7.0"))
+	require.ErrorContains(t, ToUpstream(o, "3.4.0"), "etcd 3.6, which 3.4 refuses: run etcdutl migrate without --to-upstream")
+	require.NoError(t, convert(fs))
+	require.NoError(t, ToUpstream(o, "3.4.0"))
+	require.NoError(t, ToUpstream(o, "3.4.0"))
+}
+
+// The conversion ends between its two renames. Upstream's etcd then starts, finds no data, and begins anew.
+func TestConversion_RefusesDataThatWasCreatedInItsMiddle(t *testing.T) {
+	fs := left(t, "stopped")
+	require.NoError(t, convert(fs))
+	o := Options{FS: fs, Path: "data", Logger: zap.NewNop()}
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpRename && strings.HasSuffix(path, "data/member") {
+			return errors.New("the power is gone")
+		}
+		return nil
+	})
+	require.Error(t, ToUpstream(o, "3.7.0"))
+	fs.Inject(nil)
+	require.NoError(t, fs.MkdirAll("data/member/snap", 0o700))
+	require.NoError(t, fs.WriteFile("data/member/snap/db", make([]byte, 100)))
+	require.ErrorContains(t, ToUpstream(o, "3.7.0"), "move data/member away to finish the conversion")
+	require.ErrorContains(t, convert(fs), "move data/member away to finish the conversion")
+
+	require.NoError(t, fs.Rename("data/member", "data/empty"))
+	require.NoError(t, convert(fs))
+	require.EqualValues(t, 43, open(t, fs).View().Keys.Revision)
 }
 
 // A conversion for upstream's etcd was killed, and the member starts again. It goes on, and the files of the conversion are gone.

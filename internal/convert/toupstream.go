@@ -3,6 +3,7 @@ package convert
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	iofs "io/fs"
 	"math/rand/v2"
@@ -12,6 +13,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"etcd.alt/api/version"
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/space/free"
@@ -33,14 +35,32 @@ func ToUpstream(o Options, target string) error {
 	if theirs, err := c.theirs(); err != nil {
 		return err
 	} else if theirs {
-		c.Logger.Info("the data directory has data of upstream's etcd", zap.String("data-dir", c.Path))
-		return nil
+		return c.checkConverted(target)
 	}
 	if err := c.refuseMounts(); err != nil {
 		return err
 	}
 	// No other process may change the old or the new data before the switch.
 	return c.locked(func() error { return c.toUpstream(target) })
+}
+
+// checkConverted is called for data of upstream's etcd. It returns an error if the version target would refuse that data.
+func (c *conversion) checkConverted(target string) error {
+	file, err := backup.Open(c.FS, c.path(memberDir, databaseFile))
+	if err != nil {
+		return err
+	}
+	text, err := file.ClusterVersion()
+	if err := errors.Join(err, file.Close()); err != nil {
+		return err
+	}
+	found, _ := version.Parse(text) // a cluster that has not agreed on a version has none
+	if wanted, _ := version.Parse(target); wanted.Less(found) {
+		return fmt.Errorf("--data-dir %s has data of upstream's etcd %s, which %s refuses: run etcdutl migrate without --to-upstream and --target-version, and then repeat this command",
+			c.Path, found.Short(), wanted.Short())
+	}
+	c.Logger.Info("the data directory has data of upstream's etcd", zap.String("data-dir", c.Path))
+	return nil
 }
 
 // toUpstream converts the data and puts the result in force. The data directory must be locked.
