@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -259,6 +260,74 @@ func TestLogin_IsRepeatedWhileTheMemberIsBusy(t *testing.T) {
 	require.NoError(t, res.Err())
 	require.True(t, res.Created)
 	require.Equal(t, 4, f.count(methodAuthenticate))
+}
+
+// The hash of the password takes longer than any call may wait.
+func TestLogin_OutlastsAShortDeadline(t *testing.T) {
+	hashed := make(chan struct{})
+	f := startFake(t, func(c *received) error {
+		switch {
+		case c.method == methodAuthenticate.path:
+			if c.nth > 1 {
+				select {
+				case <-hashed:
+				case <-c.ctx.Done():
+					return c.ctx.Err()
+				}
+			}
+			return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: fmt.Sprint(c.nth)})
+		case c.token() == "1":
+			return answer(errs.Status(errs.InvalidAuthToken))
+		}
+		return c.stream.SendMsg(&etcdserverpb.PutResponse{})
+	})
+	c := connectTo(t, Config{Endpoints: []string{f.address}, Username: "u", Password: "p", DialTimeout: time.Minute})
+	for f.count(methodAuthenticate) < 2 {
+		_, err := c.Put(within(t, 20*time.Millisecond), "k", "v")
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+	}
+	close(hashed)
+	_, err := c.Put(within(t, time.Minute), "k", "v")
+	require.NoError(t, err)
+	require.Equal(t, 2, f.count(methodAuthenticate))
+}
+
+func TestLogin_GivesItsFailureToACallThatEnds(t *testing.T) {
+	f := startFake(t, func(c *received) error {
+		switch {
+		case c.method != methodAuthenticate.path:
+			return answer(errs.Status(errs.InvalidAuthToken))
+		case c.nth == 1:
+			return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "t"})
+		}
+		return answer(errs.Status(errs.TooManyRequests))
+	})
+	c := connectTo(t, Config{Endpoints: []string{f.address}, Username: "u", Password: "p"})
+	require.Eventually(t, func() bool {
+		_, err := c.Put(within(t, 50*time.Millisecond), "k", "v")
+		return errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), errs.TooManyRequests.Error())
+	}, 30*time.Second, time.Millisecond)
+}
+
+// A login without a caller must not keep later calls from trying again, nor Close from returning.
+func TestLogin_WithoutACallerEnds(t *testing.T) {
+	f := startFake(t, func(c *received) error {
+		switch {
+		case c.method != methodAuthenticate.path:
+			return answer(errs.Status(errs.InvalidAuthToken))
+		case c.nth == 1:
+			return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "t"})
+		}
+		<-c.ctx.Done()
+		return c.ctx.Err()
+	})
+	c := connectTo(t, Config{Endpoints: []string{f.address}, Username: "u", Password: "p", DialTimeout: 5 * time.Second})
+	require.Eventually(t, func() bool {
+		_, _ = c.Put(within(t, 20*time.Millisecond), "k", "v")
+		return f.count(methodAuthenticate) >= 3
+	}, time.Minute, time.Millisecond)
+	require.NoError(t, c.Close())
+	require.ErrorIs(t, c.logIn(t.Context(), "t"), ErrClosed)
 }
 
 func TestLogin_FindsAMemberThatMakesTokens(t *testing.T) {

@@ -29,7 +29,7 @@ type Config struct {
 	// that the members publish. With 0 it is never called.
 	AutoSyncInterval time.Duration
 
-	// DialTimeout bounds one attempt to connect, the login of New, and Reach. The default is 20 s. Without DialOptions,
+	// DialTimeout bounds one attempt to connect, the login of New, a login that outlasts its call, and Reach. The default is 20 s. Without DialOptions,
 	// an attempt has this time for the connection, and again for the member's first byte. The latter grows after timeouts, up to fourfold.
 	// The DNS lookup may take 30 s.
 	// Without a login New does not wait for a connection.

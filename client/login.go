@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -24,7 +25,8 @@ type login struct {
 	renewing chan struct{}
 	mu       struct {
 		sync.Mutex
-		token string
+		token   string
+		failure error // of the last attempt to replace token
 	}
 }
 
@@ -54,26 +56,71 @@ func (l *login) renewable() bool { return l != nil && l.user != "" }
 func (l *login) set(token string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.token = token
+	l.mu.token, l.mu.failure = token, nil
 }
 
-// logIn replaces the token with which a call was refused, unless another call has done so already. If
-// the cluster has authentication disabled, logIn clears the token and returns nil.
+// failed records the error of an attempt to log in.
+func (l *login) failed(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.failure = err
+}
+
+// interrupted returns the error for a call that has waited for a login until ctx ended.
+func (l *login) interrupted(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.failure != nil {
+		return &ended{ctx.Err(), "waiting for a login; the last attempt failed: " + l.mu.failure.Error()}
+	}
+	return &ended{ctx.Err(), "waiting for a login"}
+}
+
+// logIn replaces the token with which a call was refused, unless another call has done so already.
+//
+// If ctx ends, the login continues for up to DialTimeout from its start. Otherwise a client would never get a token if the
+// deadlines of all its calls are shorter than the hash of a password.
 func (c *Client) logIn(ctx context.Context, refused string) error {
 	select {
 	case c.auth.renewing <- struct{}{}:
-		defer func() { <-c.auth.renewing }()
 	case <-ctx.Done():
-		return &ended{ctx.Err(), "waiting for a login"}
+		return c.auth.interrupted(ctx)
 	}
 	if c.auth.current() != refused {
+		<-c.auth.renewing
 		return nil
 	}
+	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	deadline, result := time.Now().Add(c.config.DialTimeout), make(chan error, 1)
+	finish := func(err error) {
+		cancel()
+		<-c.auth.renewing
+		result <- err
+	}
+	if !c.tasks.Go(func() { finish(c.authenticate(detached, refused)) }) {
+		finish(ErrClosed)
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		time.AfterFunc(time.Until(deadline), cancel)
+		return c.auth.interrupted(ctx)
+	}
+}
+
+// authenticate gets the token that follows refused. If the cluster has authentication disabled, authenticate clears the token
+// and returns nil. Only one call may run at a time.
+func (c *Client) authenticate(ctx context.Context, refused string) error {
 	req := &etcdserverpb.AuthenticateRequest{Name: c.auth.user, Password: c.auth.password}
 	res := &etcdserverpb.AuthenticateResponse{}
 	ctx = withOwnTurn(ctx)
 	err := c.repeat(ctx, methodAuthenticate, func(string) error {
-		return c.invoke(ctx, c.conn, "", methodAuthenticate, req, res)
+		err := c.invoke(ctx, c.conn, "", methodAuthenticate, req, res)
+		if err != nil && ctx.Err() == nil {
+			c.auth.failed(err)
+		}
+		return err
 	})
 	switch {
 	case err == nil:
