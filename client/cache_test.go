@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -240,4 +241,30 @@ func TestCache_LatestRepeatsItsProgressRequest(t *testing.T) {
 	require.NoError(t, err)
 	_, err = k.Latest(ctx)
 	require.NoError(t, err)
+}
+
+// The watch of a new cache begins at the next revision. Until a write, upstream's etcd answers no progress request on its stream.
+func TestCaches_HaveStreamsOfTheirOwn(t *testing.T) {
+	t.Parallel()
+	c, ctx := open(t)
+	var streams atomic.Int64
+	count := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		if method == "/etcdserverpb.Watch/Watch" {
+			streams.Add(1)
+		}
+		return next(ctx, desc, conn, method, options...)
+	}
+	counted, err := client.New(ctx, client.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(count)}})
+	require.NoError(t, err)
+	defer counted.Close()
+	for range 2 {
+		k, err := cache.New(ctx, counted, "p/")
+		require.NoError(t, err)
+		defer k.Close()
+		_, err = c.Put(ctx, "other", "v")
+		require.NoError(t, err)
+		_, err = k.Latest(ctx)
+		require.NoError(t, err)
+	}
+	require.EqualValues(t, 2, streams.Load())
 }

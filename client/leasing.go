@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -142,8 +143,8 @@ func (l *leasing) hold(ctx context.Context) error {
 	defer l.end(id)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// The metadata selects a separate stream, because a watch of a future revision stops the progress responses of its stream.
-	watching := metadata.AppendToOutgoingContext(ctx, "watch-stream", "leasing")
+	// The metadata selects a stream for this lease, because a watch of a future revision stops the progress responses of its stream.
+	watching := metadata.AppendToOutgoingContext(ctx, "watch-stream", fmt.Sprintf("leasing-%x", id))
 	requests := l.c.Watch(watching, l.prefix, WithPrefix(), WithRev(grant.Header.Revision+1))
 	type renewal struct {
 		revision int64

@@ -24,6 +24,7 @@ package cache
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"iter"
@@ -74,7 +75,8 @@ func (v *View) Prefix(prefix string) iter.Seq[*client.KeyValue] {
 type Cache struct {
 	client *client.Client
 	prefix string
-	keys   *tree // belongs to routineFollow
+	stream string // see onStream
+	keys   *tree  // belongs to routineFollow
 	view   atomic.Pointer[View]
 	cancel context.CancelCauseFunc
 	done   chan struct{}
@@ -87,7 +89,7 @@ type Cache struct {
 // New reads all keys with the prefix and returns the cache. ctx bounds only this initial read. An empty prefix
 // stands for all keys.
 func New(ctx context.Context, c *client.Client, prefix string) (*Cache, error) {
-	k := &Cache{client: c, prefix: prefix, done: make(chan struct{})}
+	k := &Cache{client: c, prefix: prefix, stream: "cache-" + rand.Text(), done: make(chan struct{})}
 	if err := k.fill(ctx); err != nil {
 		return nil, fmt.Errorf("cache: read the keys with prefix %q: %w", prefix, err)
 	}
@@ -117,14 +119,14 @@ func (k *Cache) Wait(ctx context.Context, revision int64) (*View, error) {
 		}
 		if again == nil {
 			// The revision may belong to a key outside the prefix. The watch reports such a revision only on request.
-			k.client.RequestProgressOf(onCacheStream(context.Background()))
+			k.client.RequestProgressOf(k.onStream(context.Background()))
 			again = time.NewTicker(progressPause)
 			defer again.Stop()
 		}
 		select {
 		case <-changed:
 		case <-again.C:
-			k.client.RequestProgressOf(onCacheStream(context.Background()))
+			k.client.RequestProgressOf(k.onStream(context.Background()))
 		case <-k.done:
 			return nil, k.err
 		case <-ctx.Done():
@@ -255,15 +257,15 @@ func (k *Cache) routineFollow(ctx context.Context) {
 	}
 }
 
-// onCacheStream selects a separate stream for the watches of caches. A watch of a future revision would stop the progress
-// responses of a shared stream, and each progress response would wake all its watches.
-func onCacheStream(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, "watch-stream", "cache")
+// onStream selects a separate stream for the watch of this cache. A watch of a future revision would stop the progress
+// responses of a shared stream. With upstream's etcd, that includes the watch of a new cache, which begins at the next revision.
+func (k *Cache) onStream(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "watch-stream", k.stream)
 }
 
 // follow applies changes until the watch ends.
 func (k *Cache) follow(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(onCacheStream(ctx))
+	ctx, cancel := context.WithCancel(k.onStream(ctx))
 	defer cancel()
 	for res := range mirror.NewSyncer(k.client, k.prefix, k.View().revision).SyncUpdates(ctx) {
 		if err := res.Err(); err != nil {
