@@ -35,20 +35,21 @@ func (p *Proxy) invokeOnce(ctx context.Context, path string, request raw) (answe
 
 // invokeWithFailover is an invoker that repeats the call at another member if its member fails a check. A timeout would
 // also repeat logins that wait for the hash of their password, and so add to the load. The call waits without checks at
-// the last member that has not failed one, or after two tries for each endpoint.
+// the last member that has not failed one, or after two tries for each endpoint. A login is also repeated if its member
+// makes no tokens.
 func (p *Proxy) invokeWithFailover(ctx context.Context, path string, request raw) (raw, error) {
 	var checking sync.WaitGroup
 	defer checking.Wait()
-	var silent []string
+	var avoided []string
 	for try := 1; ; try++ {
 		attempt, cancel := context.WithCancelCause(ctx)
-		up, member, err := p.openPreferring(attempt, unary, path, func(m string) bool { return !slices.Contains(silent, m) })
+		up, member, err := p.openPreferring(attempt, unary, path, func(m string) bool { return !slices.Contains(avoided, m) })
 		if err != nil {
 			cancel(nil)
 			return nil, err
 		}
-		endpoints, known := len(p.endpoints()), slices.Contains(silent, member)
-		if try <= 2*endpoints && (known || len(silent) < endpoints-1) {
+		endpoints, known := len(p.endpoints()), slices.Contains(avoided, member)
+		if try <= 2*endpoints && (known || len(avoided) < endpoints-1) {
 			checking.Go(func() { p.routineCheck(attempt, member, cancel) })
 		}
 		answer, err := exchange(up, request)
@@ -56,8 +57,10 @@ func (p *Proxy) invokeWithFailover(ctx context.Context, path string, request raw
 		switch {
 		case err != nil && errors.Is(context.Cause(attempt), errHangs):
 			if !known {
-				silent = append(silent, member)
+				avoided = append(avoided, member)
 			}
+		case isVerifyOnly(err) && !known && len(avoided) < endpoints-1:
+			avoided = append(avoided, member)
 		case try == 1 && isConnectionError(err):
 			// The call may have crossed a GOAWAY. gRPC does not repeat it, because openPreferring has asked for its peer.
 		default:
@@ -65,6 +68,9 @@ func (p *Proxy) invokeWithFailover(ctx context.Context, path string, request raw
 		}
 	}
 }
+
+// isVerifyOnly reports whether err is the answer to a login at a member without a private key.
+func isVerifyOnly(err error) bool { return status.Convert(err).Message() == errs.VerifyOnly.Error() }
 
 // isConnectionError reports whether err has the code Unavailable and is no answer of a member.
 func isConnectionError(err error) bool {

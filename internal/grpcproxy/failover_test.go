@@ -99,3 +99,31 @@ func TestFailover_RepeatsOnceAfterALostConnection(t *testing.T) {
 		require.Equal(t, want, logins.Load(), text)
 	}
 }
+
+func TestFailover_FindsAMemberThatMakesTokens(t *testing.T) {
+	t.Parallel()
+	var refusals atomic.Int64
+	verifies := func(s grpc.ServerStream) error {
+		if path, _ := grpc.MethodFromServerStream(s); path == authenticatePath && s.RecvMsg(&etcdserverpb.AuthenticateRequest{}) == nil {
+			refusals.Add(1)
+		}
+		return status.Error(errs.Status(errs.VerifyOnly))
+	}
+	a, b := fakeMember(t, verifies), fakeMember(t, verifies)
+	signer := fakeMember(t, func(s grpc.ServerStream) error { return s.SendMsg(&etcdserverpb.AuthenticateResponse{Token: "t"}) })
+	logIn := func(r *rig) error {
+		return r.conn.Invoke(r.ctx, authenticatePath, &etcdserverpb.AuthenticateRequest{}, &etcdserverpb.AuthenticateResponse{})
+	}
+	r := to(t, signer)
+	require.NoError(t, logIn(r))
+	require.NoError(t, r.p.SetEndpoints([]string{a, b, signer}))
+	for refusals.Load() < 20 {
+		require.NoError(t, logIn(r))
+	}
+
+	r = to(t, a)
+	require.NoError(t, r.p.SetEndpoints([]string{a, b, member.FreeAddress(t)}))
+	refusals.Store(0)
+	require.ErrorContains(t, logIn(r), errs.VerifyOnly.Error())
+	require.LessOrEqual(t, refusals.Load(), int64(3))
+}
