@@ -145,6 +145,11 @@ func (g *group) create(cs *clientStream, r *etcdserverpb.WatchCreateRequest) {
 		}
 		key, end = s.interval(key, end)
 	}
+	if size := len(key) + len(end) + createOverhead; size > g.p.config.MaxSendBytes { // it would end the shared stream
+		w.answer = &response{header: g.headerLocked(), created: true, canceled: true, reason: errs.RequestTooLarge.Error()}
+		g.answerLocked(cs)
+		return
+	}
 	w.interest = interest{key: string(key), end: string(end), prev: r.PrevKv, fragment: r.Fragment,
 		noPut:    slices.Contains(r.Filters, etcdserverpb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(r.Filters, etcdserverpb.WatchCreateRequest_NODELETE)}
@@ -326,6 +331,9 @@ func (g *group) removeLocked(w *watcher) {
 	delete(w.stream.watchers, w.id)
 	g.progressLocked(w.stream) // a progress request may have waited for w
 }
+
+// createOverhead is the most bytes that createRequest adds to those of the keys.
+const createOverhead = 64
 
 func createRequest(i interest, id, start int64, notify bool) raw {
 	var b []byte

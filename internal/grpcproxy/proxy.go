@@ -74,6 +74,10 @@ type Proxy struct {
 	closing  sync.Once
 	closeErr error
 
+	// alone ends when the proxy first has several endpoints.
+	alone    context.Context
+	endAlone context.CancelFunc
+
 	retriers *semaphore.Weighted // goroutines that repeat renewals; see mostAlone
 	recoding sync.Mutex          // held while a queued answer is encoded, which makes up to three copies of it
 	queued   atomic.Int64        // bytes of the large answers that hold recoding or wait for it
@@ -116,7 +120,11 @@ func New(c Config) (*Proxy, error) {
 		return nil, err
 	}
 	p.counts.register(p)
+	p.alone, p.endAlone = context.WithCancel(p.ctx)
 	p.members.Store(&endpoints)
+	if len(endpoints) > 1 {
+		p.endAlone()
+	}
 	if p.conn, p.resolver, err = connect(&c, endpoints); err != nil {
 		return nil, err
 	}
@@ -192,6 +200,9 @@ func (p *Proxy) SetEndpoints(texts []string) error {
 	p.members.Store(&endpoints)
 	p.resolver.UpdateState(state(endpoints))
 	p.express.SetTargets(targets(endpoints))
+	if len(endpoints) > 1 {
+		p.endAlone()
+	}
 	return nil
 }
 

@@ -140,13 +140,20 @@ const leaderlessTime = 10 * time.Second
 
 // follow opens the shared stream, recreates the watches on it, and distributes their responses.
 //
-// A partitioned member delivers no events. With several endpoints the stream therefore requires a leader, so that
+// A partitioned member delivers no events. Once the proxy has had several endpoints, the stream therefore requires a leader, so that
 // such a member ends it. leaderless lifts that requirement when no member has had a leader for a while. The stream
-// can then at least deliver past events.
-func (g *group) follow(leaderless bool) error {
+// can then at least deliver past events. A stream to the only endpoint ends when the proxy gets more endpoints.
+func (g *group) follow(leaderless bool) (err error) {
 	ctx, end := context.WithCancelCause(g.ctx)
 	cancel := func() { end(nil) }
-	if !leaderless && len(g.p.endpoints()) > 1 {
+	if g.p.alone.Err() == nil {
+		stop := context.AfterFunc(g.p.alone, cancel)
+		defer func() {
+			if !stop() {
+				err = errMoreEndpoints
+			}
+		}()
+	} else if !leaderless {
 		ctx = requireLeader(ctx)
 	}
 	up, err := g.mu.creation.open(ctx, g.p, watchPath, grpc.WaitForReady(true))
@@ -190,6 +197,9 @@ func (g *group) follow(leaderless bool) error {
 		}
 	}
 }
+
+// errMoreEndpoints ends a shared stream so that the next one requires a leader.
+var errMoreEndpoints = status.Error(codes.Unavailable, "the proxy has more endpoints now")
 
 // errBroken ends a client's stream if a fragmented response cannot be completed, if the member refuses to resume a
 // watch, or if the cluster was restored. The client then resumes after the last events that it has.
@@ -407,6 +417,7 @@ func (g *group) uniteLocked(sh *shared) {
 		}
 		for _, w := range o.watchers {
 			w.shared, w.at = sh, len(sh.watchers)
+			w.next = max(w.next, o.reached+1) // earlier revisions may be compacted when sh is resumed
 			sh.watchers = append(sh.watchers, w)
 		}
 		o.watchers = nil

@@ -153,7 +153,9 @@ const nameless = "grpcgateway-accept"
 func metadataOf(all each) metadata.MD {
 	md := metadata.MD{nameless: {"application/grpc"}}
 	all(func(key, value string) bool {
+		identifies := (key == "token" || key == "authorization") && len(md[key]) == 0
 		switch {
+		case !identifies && !sendable(key, value):
 		case strings.HasSuffix(key, "-bin"):
 			if b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(value, "=")); err == nil {
 				md[key] = append(md[key], string(b))
@@ -165,6 +167,11 @@ func metadataOf(all each) metadata.MD {
 		return true
 	})
 	return md
+}
+
+// sendable reports whether grpc-go accepts a header. A rejected header would fail a stream that other clients share.
+func sendable(key, value string) bool {
+	return strings.Trim(key, "abcdefghijklmnopqrstuvwxyz0123456789-_.") == "" && !strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' })
 }
 
 // passed reports whether a client's header is forwarded to the member.
