@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"fmt"
 	"math/big"
 	"os"
 	"slices"
@@ -298,5 +299,20 @@ func TestCRL_AppliesInEachForm(t *testing.T) {
 		}
 		require.NoError(t, connect(good), form)
 		require.ErrorContains(t, connect(bad), "tls: bad certificate", form)
+	}
+}
+
+// Several refused clients reconnect in turn.
+func TestRefusals_AreLoggedOnceAMinuteEach(t *testing.T) {
+	var s Server
+	now := time.Now()
+	for _, c := range []struct {
+		after time.Duration
+		want  bool
+	}{{0, true}, {59 * time.Second, false}, {time.Minute, true}} {
+		for client := range mostRefusals {
+			require.Equal(t, c.want, s.isNewRefusal(fmt.Sprint(client), now.Add(c.after)), "client %d after %v", client, c.after)
+		}
+		require.False(t, s.isNewRefusal("one too many", now.Add(c.after)))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -48,9 +49,8 @@ type Server struct {
 
 	mu struct {
 		sync.Mutex
-		current *inForce // nil before the first handshake
-		refused string   // the last logged error
-		at      time.Time
+		current *inForce             // nil before the first handshake
+		refused map[string]time.Time // when each error was last logged
 	}
 }
 
@@ -172,16 +172,27 @@ func (m *material) judge(allow *Names, state *tls.ConnectionState) error {
 	return err
 }
 
-// refuse logs a refused certificate, unless the previous line had the same error and is less than a minute old.
+// mostRefusals limits the lines about refused certificates in a minute.
+const mostRefusals = 100
+
+// refuse logs a refused certificate, unless a line of the last minute had the same error.
 func (s *Server) refuse(remote net.Addr, err error) {
-	s.mu.Lock()
-	now := time.Now()
-	again := err.Error() == s.mu.refused && now.Sub(s.mu.at) < time.Minute
-	if !again {
-		s.mu.refused, s.mu.at = err.Error(), now
-	}
-	s.mu.Unlock()
-	if !again {
+	if s.isNewRefusal(err.Error(), time.Now()) {
 		s.logger.Warn("refused certificate", zap.Stringer("remote-address", remote), zap.Error(err))
 	}
+}
+
+// isNewRefusal reports whether an error must be logged now, and records it in that case.
+func (s *Server) isNewRefusal(text string, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.mu.refused, func(_ string, at time.Time) bool { return now.Sub(at) >= time.Minute })
+	if _, logged := s.mu.refused[text]; logged || len(s.mu.refused) == mostRefusals {
+		return false
+	}
+	if s.mu.refused == nil {
+		s.mu.refused = map[string]time.Time{}
+	}
+	s.mu.refused[text] = now
+	return true
 }
