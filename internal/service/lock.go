@@ -11,6 +11,7 @@ import (
 	"etcd.alt/api/lockpb"
 	"etcd.alt/internal/access"
 	"etcd.alt/internal/auth"
+	"etcd.alt/internal/machine"
 	"etcd.alt/internal/recipe"
 	"etcd.alt/internal/rpc"
 )
@@ -65,6 +66,10 @@ func recipeError(err error) error {
 func (s *Service) session(ctx context.Context, lease int64) (int64, error) {
 	if lease != 0 {
 		return lease, nil
+	}
+	if !s.hasRoom(machine.CostOfGrant, 0, itemMemory) {
+		s.Kick() // for the alarm that hasRoom may have proposed
+		return 0, errs.NoSpace
 	}
 	r, err := s.proposer.Propose(ctx, auth.Subject{}, &etcdserverpb.InternalRaftRequest{LeaseGrant: &etcdserverpb.LeaseGrantRequest{TTL: sessionTTL, ID: s.newLeaseID()}})
 	if err != nil {

@@ -133,3 +133,15 @@ func TestLock_GrantsNoLeaseAfterItsEnd(t *testing.T) {
 	require.Error(t, <-answer)
 	require.Never(t, func() bool { return f.service.c.Machine.View().Leases.Len() > 0 }, 200*time.Millisecond, 10*time.Millisecond)
 }
+
+// refusingMemory admits no new data.
+type refusingMemory struct{ unlimitedMemory }
+
+func (refusingMemory) Admit(int64) bool { return false }
+
+func TestLock_GrantsNoLeaseWithoutRoom(t *testing.T) {
+	f := newForgetfulWith(t, func(c *Config) { c.Memory = refusingMemory{} })
+	err := f.conn.Invoke(t.Context(), "/v3lockpb.Lock/Lock", &lockpb.LockRequest{Name: []byte("l")}, &lockpb.LockResponse{})
+	require.ErrorContains(t, err, "database space exceeded")
+	require.Zero(t, f.service.c.Machine.View().Leases.Len())
+}
