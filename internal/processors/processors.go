@@ -17,7 +17,8 @@ import (
 // cannot interrupt the release. A call that stops all goroutines meanwhile would keep them stopped for that long.
 var count struct {
 	sync.Mutex
-	own   int // GOMAXPROCS without the extra processors
+	own   int  // GOMAXPROCS without the extra processors
+	fixed bool // own is not the default of the runtime
 	extra int
 }
 
@@ -85,18 +86,23 @@ func onExtra(work func()) {
 func addLocked(n int) {
 	if count.extra == 0 {
 		count.own = runtime.GOMAXPROCS(0)
+		count.fixed = os.Getenv("GOMAXPROCS") != "" || restoreDefault() != count.own
 	}
 	count.extra += n
 	runtime.GOMAXPROCS(count.own + count.extra)
 }
 
 func removeLocked(n int) {
-	if count.extra -= n; count.extra > 0 {
+	if count.extra -= n; count.extra > 0 || count.fixed {
 		runtime.GOMAXPROCS(count.own + count.extra)
 		return
 	}
-	// The default follows the limits of the process's control group. A fixed value does not.
-	if runtime.SetDefaultGOMAXPROCS(); runtime.GOMAXPROCS(0) != count.own {
-		runtime.GOMAXPROCS(count.own)
-	}
+	restoreDefault()
+}
+
+// restoreDefault sets GOMAXPROCS to its default, and returns it. Unlike a fixed value, the default follows the limits of the process's
+// control group, which may have changed during a loan.
+func restoreDefault() int {
+	runtime.SetDefaultGOMAXPROCS()
+	return runtime.GOMAXPROCS(0)
 }
