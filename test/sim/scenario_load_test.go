@@ -102,22 +102,20 @@ func TestSnapshot_AHungInstallDelaysNoOtherMember(t *testing.T) {
 		c.tick()
 	}
 	lagging := []*site{c.all[4], c.all[5]}
-	c.down[4], c.down[5], lagging[0].hold, lagging[1].hold = false, false, true, true
-	for range 50 {
-		c.tick()
+	returns := func(member uint64) {
+		c.down[member], c.all[member].hold = false, true
+		c.wait(50)
+		require.Len(t, c.all[member].s.install, 1, "member %d", member)
 	}
+	returns(4)
 	for range 8 { // more than the leader keeps for other followers
 		c.put(leader, &id, 12, 1<<20)
 		c.tick()
 	}
-	for _, s := range lagging {
-		require.Len(t, s.s.install, 1)
-		s.hold = false
-	}
-	c.lose = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgSnap } // the leader must have kept the log for both
-	for range 50 {
-		c.tick()
-	}
+	returns(5)
+	lagging[0].hold, lagging[1].hold = false, false
+	c.wait(50)
+	require.Equal(t, 2, c.snapped, "the leader must have kept the log for the first receiver")
 	for _, s := range lagging {
 		require.Equal(t, leader.node.Status().Applied, s.node.Status().Applied)
 	}
