@@ -66,10 +66,10 @@ func TestSnapshot_ReadsDoNotRepeatAppendsToItsReceiver(t *testing.T) {
 	require.LessOrEqual(t, sent, 10<<20, "heartbeats repeat them seldom")
 }
 
-// Member 4 refuses all snapshots, and raft asks for it first.
-func TestSnapshot_ARefusingMemberDoesNotTakeEveryCopy(t *testing.T) {
-	c := newSites(t, 5, false)
-	leader, id := c.elect(1), uint64(1000)
+// twoBehind returns five members. The members 4 and 5 are down, and need a snapshot. id is that of the last proposal.
+func twoBehind(t *testing.T) (c *sites, leader *site, id uint64) {
+	c = newSites(t, 5, false)
+	leader, id = c.elect(1), 1000
 	c.down[4], c.down[5] = true, true
 	for i := range 28 {
 		if i < 3 {
@@ -77,6 +77,12 @@ func TestSnapshot_ARefusingMemberDoesNotTakeEveryCopy(t *testing.T) {
 		}
 		c.tick()
 	}
+	return c, leader, id
+}
+
+// Member 4 refuses all snapshots, and raft asks for it first.
+func TestSnapshot_ARefusingMemberDoesNotTakeEveryCopy(t *testing.T) {
+	c, leader, _ := twoBehind(t)
 	c.down[4], c.down[5] = false, false
 	c.lose = func(m *raftpb.Message) bool { return m.GetTo() == 4 && m.GetType() == raftpb.MsgSnap }
 	for range 200 {
@@ -92,15 +98,7 @@ func TestSnapshot_ARefusingMemberDoesNotTakeEveryCopy(t *testing.T) {
 
 // Both members that lag hang in the install of a snapshot, and answer heartbeats meanwhile.
 func TestSnapshot_AHungInstallDelaysNoOtherMember(t *testing.T) {
-	c := newSites(t, 5, false)
-	leader, id := c.elect(1), uint64(1000)
-	c.down[4], c.down[5] = true, true
-	for i := range 28 {
-		if i < 3 {
-			c.put(leader, &id, 4000, 1)
-		}
-		c.tick()
-	}
+	c, leader, id := twoBehind(t)
 	lagging := []*site{c.all[4], c.all[5]}
 	returns := func(member uint64) {
 		c.down[member], c.all[member].hold = false, true
