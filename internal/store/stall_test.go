@@ -145,11 +145,13 @@ func TestFlush_DoesNotWaitForALongCompaction(t *testing.T) {
 		close(fs.release)
 		require.NoError(t, s.Close())
 	})
-	for main := range int64(3 * l0Stop) {
-		put(t, s, main+1, "value")
+	for main := int64(1); main <= 3*l0Stop; main++ {
+		put(t, s, main, "value")
 		require.NoError(t, returns(t, s.Flush))
+		if main == 2 { // a compaction that began later could hold most tables of level 0
+			require.Eventually(t, fs.begun.Load, time.Minute, time.Millisecond)
+		}
 	}
-	require.True(t, fs.begun.Load())
 }
 
 func TestCompactions_RunOneAtATimeWithLittleSpace(t *testing.T) {
