@@ -48,6 +48,7 @@ func TestFollower_SurvivesASnapshot(t *testing.T) {
 	require.NoError(t, err)
 	requireAllVersions(keys)
 	follower.Stop()
+	time.Sleep(3 * time.Second) // for two election timeouts, the leader would keep the missed entries for the follower
 	_, err = writer.fill(missed)
 	require.NoError(t, err)
 	g.limitMemory("352M")
