@@ -325,11 +325,12 @@ func (d *Data) bootstrap(o *Options) error {
 	if err != nil {
 		return err
 	}
-	guard := d.directory.refuseRestoring
 	if begin.Fill != nil {
-		guard = d.directory.beginRestore
+		err = d.directory.beginRestore()
+	} else if err = d.directory.refuseRestoring(); err == nil {
+		err = d.directory.refuseUsedLog()
 	}
-	if err := guard(); err != nil {
+	if err != nil {
 		return err
 	}
 	id := store.Identity{ClusterID: begin.ClusterID, MemberID: begin.Self}

@@ -89,9 +89,10 @@ func openDirectory(o *Options) (*directory, error) {
 	return d, nil
 }
 
-// lockLog locks the directory of the log. A copy of a data directory has its own LockFile, but may lead to the same log.
+// lockLog locks the directory of the log, unless it is locked already. A copy of a data directory has its own LockFile,
+// but may lead to the same log.
 func (d *directory) lockLog() error {
-	if vfs.Root(d.fs) != vfs.Default {
+	if vfs.Root(d.fs) != vfs.Default || d.unlockLog != nil {
 		return nil
 	}
 	var ok bool
@@ -153,6 +154,19 @@ func (d *directory) refuseRestoring() error {
 	return err
 }
 
+// refuseUsedLog returns an error if a member has run on the log. After an interrupted bootstrap, another data
+// directory may have taken over the same --wal-dir. Only a restore begins a log with a term above 1.
+func (d *directory) refuseUsedLog() error {
+	if log, err := wal.Read(d.fs, d.log); err == nil && log.HardState.GetTerm() > 1 {
+		return d.errStrayLog()
+	}
+	return nil
+}
+
+func (d *directory) errStrayLog() error {
+	return fmt.Errorf("--wal-dir %s holds a log but %s is missing in --data-dir %s: the data is incomplete", d.log, currentFile, d.path)
+}
+
 // beginBootstrap deletes the files of an interrupted bootstrap, and records that a new bootstrap has begun. It
 // refuses a directory with a store or log that is not from an interrupted bootstrap. The record has the path of the
 // new log, and only that log is deleted.
@@ -169,7 +183,7 @@ func (d *directory) beginBootstrap() error {
 	if ok, err := wal.Exists(d.fs, d.log); err != nil {
 		return wrap(err)
 	} else if ok && (!interrupted || log != d.log) {
-		return fmt.Errorf("--wal-dir %s holds a log but %s is missing in --data-dir %s: the data is incomplete", d.log, currentFile, d.path)
+		return d.errStrayLog()
 	}
 	if usual := d.file(logDir); interrupted && log == usual && d.log != usual { // refuseSecondLog would find that log
 		if err := errors.Join(wal.Clear(d.fs, usual), d.syncDir(usual)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -183,6 +197,9 @@ func (d *directory) beginBootstrap() error {
 		if err := d.syncAncestors(path); err != nil {
 			return err
 		}
+	}
+	if err := d.lockLog(); err != nil {
+		return err
 	}
 	if err := d.write(d.file(bootstrappingFile), d.log+"\n"); err != nil {
 		return err

@@ -5,6 +5,7 @@ package datadir
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -36,4 +37,27 @@ func TestOpen_RefusesTheLogOfARunningMember(t *testing.T) {
 		require.ErrorContains(t, err, log)
 	})
 	run(copied, func() {})
+}
+
+// A first start has failed, and the operator has gone on with another data directory.
+func TestOpen_KeepsALogThatAnotherDirectoryHasTakenOver(t *testing.T) {
+	failed, other := onDisk(t.TempDir()), onDisk(t.TempDir())
+	failed.Log = t.TempDir()
+	other.Log = failed.Log
+	home := filepath.Join(failed.Path, homeDir)
+	require.NoError(t, os.Mkdir(home, 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(home, bootstrappingFile), []byte(failed.Log+"\n"), 0o600))
+
+	d, err := Open(other)
+	require.NoError(t, err)
+	_, err = Open(failed)
+	require.ErrorIs(t, err, ErrInUse)
+	fillLog(t, d, 2, 5)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+
+	_, err = Open(failed)
+	require.ErrorContains(t, err, "holds a log but current is missing")
+	log, err := wal.Read(vfs.Default, other.Log)
+	require.NoError(t, err)
+	require.Equal(t, 5, log.Len)
 }
