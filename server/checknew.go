@@ -40,7 +40,9 @@ func (m *Member) checkNew(ctx context.Context, members []member.Member, self mem
 			if err := checkFounder(s, cluster, self); err != nil {
 				return 0, err
 			}
-			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID })
+			// A common ID shows a common token. With another token, a new cluster may replace one that still runs.
+			sameToken := slices.ContainsFunc(s.members, func(p peer.Member) bool { return slices.Contains(ids, p.ID) })
+			return 0, m.checkNotStarted(s.members, func(p peer.Member) bool { return p.ID == self.ID || sameToken && sharesURL(p, self) })
 		})
 		return r, err
 	})
@@ -52,9 +54,7 @@ func checkFounder(s said, cluster uint64, self member.Member) error {
 	if len(s.members) == 0 || slices.ContainsFunc(s.members, func(p peer.Member) bool { return p.ID == self.ID }) {
 		return nil
 	}
-	added := slices.ContainsFunc(s.members, func(p peer.Member) bool {
-		return p.Name == "" && slices.ContainsFunc(p.PeerURLs, func(url string) bool { return slices.Contains(self.PeerURLs, url) })
-	})
+	added := slices.ContainsFunc(s.members, func(p peer.Member) bool { return p.Name == "" && sharesURL(p, self) })
 	switch {
 	case added:
 		return fmt.Errorf("--initial-cluster-state is new, but the cluster at %s has added this member: start it with --initial-cluster-state=existing", s.url)
@@ -62,6 +62,12 @@ func checkFounder(s said, cluster uint64, self member.Member) error {
 		return fmt.Errorf("--initial-cluster-state is new, but the cluster at %s has removed this member: add it anew with `etcdctl member add`, and start it with --initial-cluster-state=existing", s.url)
 	}
 	return nil
+}
+
+// sharesURL reports whether a listed member has a peer URL of self. Such a member has another ID than self if it was
+// added later, or if its URLs were updated.
+func sharesURL(listed peer.Member, self member.Member) bool {
+	return slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return slices.Contains(self.PeerURLs, url) })
 }
 
 // round is the result of one request to each other member.

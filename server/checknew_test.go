@@ -71,3 +71,25 @@ func TestCheckNew_RefusesAMemberThatWasRemoved(t *testing.T) {
 		require.ErrorContains(t, <-startInBackground(t, c, zap.NewNop()), "has removed this member: add it anew")
 	}
 }
+
+// The cluster has grown, and the flags list its present members with the state new.
+func TestCheckNew_RefusesAnAddedMemberThatHasLostItsData(t *testing.T) {
+	t.Parallel()
+	configs := clusterOf(t, 1)
+	first := start(t, configs[0])
+	c := joins(t, "second", configs)
+	_, err := call[etcdserverpb.MemberAddResponse](t, dial(t, first), "Cluster/MemberAdd", &etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(c.ListenPeerURLs)})
+	require.NoError(t, err)
+	second := start(t, c)
+	putKeys(t, first, "k") // the first member has then applied the client URLs of the second
+	require.NoError(t, second.Close())
+
+	c.DataDir, c.InitialClusterState = t.TempDir(), stateNew
+	require.ErrorContains(t, <-startInBackground(t, c, zap.NewNop()), "has already been bootstrapped")
+
+	c.InitialClusterToken = "another cluster"
+	anew := &Member{config: c, logger: zap.NewNop()}
+	members, self, err := anew.firstMembers(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, anew.checkNew(t.Context(), members, self))
+}
