@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -259,6 +260,20 @@ func TestWatch_FiltersAndTransactions(t *testing.T) {
 	r := w.next()
 	require.Len(t, r.Events, 3) // of one revision
 	require.Equal(t, int64(4), r.Header.Revision)
+}
+
+// Operators give the largest duration for "never".
+func TestWatch_NoProgressWithTheLargestInterval(t *testing.T) {
+	t.Parallel()
+	c := testConfig(t)
+	c.WatchProgressInterval = math.MaxInt64
+	conn := dial(t, start(t, c))
+	w := openWatch(t, conn)
+	w.create(&etcdserverpb.WatchCreateRequest{Key: []byte("a"), ProgressNotify: true})
+	w.created(0, 1)
+	time.Sleep(2500 * time.Millisecond) // the hub looks for due responses every second
+	putKey(t, conn, "a", "1")
+	require.Len(t, w.next().Events, 1)
 }
 
 func TestWatch_Progress(t *testing.T) {

@@ -109,6 +109,9 @@ func or[T comparable](v, d T) T {
 	return v
 }
 
+// longestWait limits the durations that are added to the server's clock, so that no sum overflows.
+const longestWait = 100 * 365 * 24 * time.Hour
+
 func (l Limits) withDefaults() Limits {
 	l.MaxStreams = or(l.MaxStreams, math.MaxUint32)
 	l.MaxMessage = or(l.MaxMessage, 2<<20)
@@ -126,8 +129,9 @@ func (l Limits) withDefaults() Limits {
 	l.PartialBytes = or(l.PartialBytes, 64<<20)
 	l.PingInterval = or(l.PingInterval, 5*time.Second)
 	l.PingIdleInterval = or(l.PingIdleInterval, 2*time.Hour)
-	l.KeepaliveInterval = or(l.KeepaliveInterval, 2*time.Hour)
-	l.KeepaliveTimeout = or(l.KeepaliveTimeout, 20*time.Second)
+	l.KeepaliveInterval = min(or(l.KeepaliveInterval, 2*time.Hour), longestWait)
+	l.KeepaliveTimeout = min(or(l.KeepaliveTimeout, 20*time.Second), longestWait)
+	l.IdleTimeout = min(l.IdleTimeout, longestWait)
 	return l
 }
 

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"fmt"
+	"math"
 	"reflect"
 	"strings"
 	"testing"
@@ -375,6 +376,22 @@ func TestLimits(t *testing.T) {
 		if !fields[name] {
 			t.Errorf("attack on %s, which is no limit", name)
 		}
+	}
+}
+
+// Operators give the largest duration for "never". The timer of a connection must still serve its other deadlines.
+func TestLimits_TheLargestDurationsKeepDeadlines(t *testing.T) {
+	for name, limits := range map[string]Limits{
+		"KeepaliveInterval": {KeepaliveInterval: math.MaxInt64},
+		"KeepaliveTimeout":  {KeepaliveInterval: time.Millisecond, KeepaliveTimeout: math.MaxInt64},
+		"IdleTimeout":       {IdleTimeout: math.MaxInt64},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := rawDial(t, start(t, func(o *Options) { o.Limits = limits }))
+			p.headers(1, "Wait", false, "grpc-timeout", "50m")
+			p.push()
+			p.wantStatus(1, "4")
+		})
 	}
 }
 

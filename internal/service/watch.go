@@ -47,6 +47,7 @@ func (c WatchConfig) withDefaults() WatchConfig {
 	if c.ProgressInterval == 0 {
 		c.ProgressInterval = 10 * time.Minute
 	}
+	c.ProgressInterval = min(c.ProgressInterval, math.MaxInt64/2) // the hub adds the time and a jitter
 	if c.ElectionTimeout == 0 {
 		c.ElectionTimeout = time.Second
 	}
