@@ -80,7 +80,12 @@ type argument struct {
 }
 
 func (a *argument) Set(value string) error {
-	if !a.line.take(a.row, origin{place: "--" + a.line.table[a.row].name}, value) {
+	s := &a.line.table[a.row]
+	o := origin{place: "--" + s.name}
+	if value == "" && a.IsBoolFlag() && s.foreign == nil { // an unset variable in a script must not turn --client-cert-auth off
+		a.line.problems = append(a.line.problems, problem{about: []string{s.id()}, text: o.with(value) + ": expected true or false"})
+		a.line.malformed = true
+	} else if !a.line.take(a.row, o, value) {
 		a.line.malformed = true
 	}
 	return nil

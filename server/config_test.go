@@ -45,6 +45,7 @@ func TestConfig_Refusals(t *testing.T) {
 		want string
 	}{
 		{args: []string{"--no-such-flag"}, want: "flag provided but not defined: -no-such-flag"},
+		{args: []string{"--client-cert-auth="}, want: `--client-cert-auth="": expected true or false`},
 		{args: []string{"stray"}, want: `"stray" is not a valid flag`},
 		{args: []string{"--peer-client-cert-auth", "--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"}, want: "--peer-cert-allowed-cn=a: common names and host names exclude each other"},
 		{args: []string{"--client-cert-auth", "--client-cert-allowed-hostname=a,,b"}, want: "--client-cert-allowed-hostname=a,,b: there is an empty name"},
