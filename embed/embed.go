@@ -56,9 +56,8 @@ func (c *Config) settings(inside net.Listener) (*server.Config, []string, error)
 		return nil, nil, err
 	}
 	// Dir and Name are not passed as flags, because flags are ignored with --config-file.
-	if !s.Given("data-dir") {
-		s.DataDir = c.Dir
-	}
+	s.DataDir = cmp.Or(s.DataDir, c.Dir)
+	s.LogLevel = server.Default().LogLevel // the level debug would also serve the profiles of the program
 	if !s.Given("name") {
 		s.Name = cmp.Or(c.Name, s.Name)
 	}

@@ -93,12 +93,26 @@ func TestMember_WithListenersAndFlags(t *testing.T) {
 	require.ErrorIs(t, err, net.ErrClosed)
 }
 
+func TestMember_ServesProfilesOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	for flag, want := range map[string]int{"--log-level=debug": http.StatusNotFound, "--enable-pprof": http.StatusOK} {
+		l, err := net.Listen("tcp", member.FreeAddress(t))
+		require.NoError(t, err)
+		m, _ := start(t, embed.Config{Dir: t.TempDir(), ClientListeners: []net.Listener{l}, Flags: []string{flag}})
+		require.NoError(t, m.WaitReady(within(t)))
+		res, err := http.Get("http://" + l.Addr().String() + "/debug/pprof/")
+		require.NoError(t, err)
+		require.NoError(t, res.Body.Close())
+		require.Equal(t, want, res.StatusCode, flag)
+	}
+}
+
 // A configuration file switches off all other flags, but not the fields of Config.
 func TestMember_WithAConfigurationFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(t.TempDir(), "etcd.yml")
-	require.NoError(t, os.WriteFile(file, []byte("max-txn-ops: 1\n"), 0o600))
+	require.NoError(t, os.WriteFile(file, []byte("max-txn-ops: 1\ndata-dir: ''\n"), 0o600))
 	_, c := start(t, embed.Config{Dir: dir, Name: "a", Flags: []string{"--config-file=" + file}})
 	list, err := c.MemberList(within(t))
 	require.NoError(t, err)
