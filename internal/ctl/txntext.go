@@ -64,12 +64,8 @@ func parseCompare(line string) (client.Cmp, error) {
 func operand(s, end string) (value, rest string, ok bool) {
 	s = strings.TrimSpace(s)
 	if strings.HasPrefix(s, `"`) {
-		quoted, err := strconv.QuotedPrefix(s)
-		if err != nil {
-			return "", "", false
-		}
-		value, err = strconv.Unquote(quoted)
-		return value, strings.TrimSpace(s[len(quoted):]), err == nil
+		value, rest, ok = cutQuoted(s)
+		return value, strings.TrimSpace(rest), ok
 	}
 	n := len(s)
 	if end != "" {
@@ -80,6 +76,31 @@ func operand(s, end string) (value, rest string, ok bool) {
 	}
 	value = strings.TrimSpace(s[:n])
 	return value, s[n:], value != "" && !strings.ContainsFunc(value, unicode.IsSpace)
+}
+
+// cutQuoted parses the text in double quotes at the start of s, which may have the escapes of Go. Unlike
+// strconv.Unquote, it keeps bytes that are not UTF-8.
+func cutQuoted(s string) (text, rest string, ok bool) {
+	var b []byte
+	for rest = s[1:]; rest != "" && rest[0] != '\n'; {
+		switch rest[0] {
+		case '"':
+			return string(b), rest[1:], true
+		case '\\':
+			r, multibyte, tail, err := strconv.UnquoteChar(rest, '"')
+			if err != nil {
+				return "", "", false
+			}
+			if rest = tail; multibyte {
+				b = utf8.AppendRune(b, r)
+			} else {
+				b = append(b, byte(r))
+			}
+		default:
+			b, rest = append(b, rest[0]), rest[1:]
+		}
+	}
+	return "", "", false
 }
 
 func operator(s string) (op, rest string, ok bool) {
@@ -121,12 +142,11 @@ func startsWithSpace(s string) bool {
 func nextPart(s string) (part, rest string, err error) {
 	switch s[0] {
 	case '"':
-		quoted, err := strconv.QuotedPrefix(s)
-		if err != nil {
+		part, rest, ok := cutQuoted(s)
+		if !ok {
 			return "", "", errors.New("a double quote is not closed, or what it quotes is malformed")
 		}
-		part, err = strconv.Unquote(quoted)
-		return part, s[len(quoted):], err
+		return part, rest, nil
 	case '\'':
 		part, rest, ok := strings.Cut(s[1:], "'")
 		if !ok {

@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
 
@@ -18,6 +20,7 @@ func TestComparisonsAreRead(t *testing.T) {
 		`val("k") != "v w"`:           client.Compare(client.Value("k"), "!=", "v w"),
 		`value(k) = v`:                client.Compare(client.Value("k"), "=", "v"),
 		`value("a \"b\" )") = "\x00"`: client.Compare(client.Value(`a "b" )`), "=", "\x00"),
+		"value(\"\xe9\") = \"\xff\"":  client.Compare(client.Value("\xe9"), "=", "\xff"),
 		`value("k") = ""`:             client.Compare(client.Value("k"), "=", ""),
 		`ver("k") > "0"`:              client.Compare(client.Version("k"), ">", 0),
 		`version("k")<5`:              client.Compare(client.Version("k"), "<", 5),
@@ -59,6 +62,8 @@ func TestArgumentsAreSplit(t *testing.T) {
 		`put "a b" 'c d'`:       {"put", "a b", "c d"},
 		`put a "line\nline"`:    {"put", "a", "line\nline"},
 		`put a 'line\nline'`:    {"put", "a", `line\nline`},
+		"put a \"caf\xe9\"":     {"put", "a", "caf\xe9"},
+		`put "é" "\u00e9\xe9"`:  {"put", "é", "é\xe9"},
 		`put a ""`:              {"put", "a", ""},
 		`put 'a'"b"c`:           {"put", "abc"},
 		`put k {"a":"b"}`:       {"put", "k", `{"a":"b"}`},
@@ -146,6 +151,13 @@ func FuzzTxnText(f *testing.F) {
 		args, err := splitArguments(fmt.Sprintf("put %q %q", a, b))
 		require.NoError(t, err)
 		require.Equal(t, []string{"put", a, b}, args)
+		if quoted, err := strconv.QuotedPrefix(`"` + a); utf8.ValidString(a) {
+			text, rest, ok := cutQuoted(`"` + a)
+			require.Equal(t, err == nil, ok)
+			if want, err := strconv.Unquote(quoted); err == nil {
+				require.Equal(t, []string{want, a[len(quoted)-1:]}, []string{text, rest})
+			}
+		}
 		parseCompare(a)
 		if a = strings.TrimSpace(a); a != "" {
 			parseTxnOp(a)
