@@ -234,6 +234,8 @@ func (t *tool) readSecret() (string, error) {
 	if f, ok := t.input.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		return readUnseen(int(f.Fd()))
 	}
+	t.source.bytewise = true // the rest of stdin may be for the command of a lock
+	defer func() { t.source.bytewise = false }()
 	return t.readLine(maxPassword)
 }
 

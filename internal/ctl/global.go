@@ -92,8 +92,8 @@ func inherited(cmd *cobra.Command) *pflag.FlagSet {
 
 // refuseEmptyFiles returns an error if a TLS flag is given as "", as from a shell variable that is not set. The command
 // would otherwise connect without TLS.
-func refuseEmptyFiles(flags *pflag.FlagSet) error {
-	for _, name := range []string{"cert", "key", "cacert"} {
+func refuseEmptyFiles(flags *pflag.FlagSet, names ...string) error {
+	for _, name := range names {
 		if f := flags.Lookup(name); f.Changed && f.Value.String() == "" {
 			return badArguments("empty string is passed to --%s option", name)
 		}

@@ -18,7 +18,8 @@ import (
 // tool is one run of etcdctl.
 type tool struct {
 	stdin   *bufio.Reader
-	input   io.Reader // the unbuffered reader beneath stdin
+	source  *interruptible // the reader beneath stdin
+	input   io.Reader      // the reader beneath source
 	stdout  io.Writer
 	stderr  io.Writer
 	environ []string
@@ -31,8 +32,9 @@ type tool struct {
 func Main(args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := signals.Context()
 	defer stop()
+	source := &interruptible{ctx: ctx, from: stdin}
 	t := &tool{
-		stdin: bufio.NewReader(&interruptible{ctx, stdin}), input: stdin, stdout: stdout, stderr: stderr,
+		stdin: bufio.NewReader(source), source: source, input: stdin, stdout: stdout, stderr: stderr,
 		environ: environ, level: zap.NewAtomicLevelAt(zap.WarnLevel),
 	}
 	for _, w := range []*io.Writer{&t.stdout, &t.stderr} {
@@ -71,7 +73,7 @@ func (t *tool) root() *cobra.Command {
 			if err := t.readEnvironment(inherited(cmd)); err != nil {
 				return err
 			}
-			if err := refuseEmptyFiles(cmd.Root().PersistentFlags()); err != nil {
+			if err := refuseEmptyFiles(cmd.Root().PersistentFlags(), "cert", "key", "cacert"); err != nil {
 				return err
 			}
 			if t.global.debug {

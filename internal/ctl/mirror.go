@@ -96,6 +96,9 @@ its lease there. Other keys of the destination are kept.`,
 		case m.maxOps < 1:
 			return badArguments("--max-txn-ops must be at least 1, got %d", m.maxOps)
 		}
+		if err := refuseEmptyFiles(f, "dest-cert", "dest-key", "dest-cacert"); err != nil {
+			return err
+		}
 		m.rename = *root || m.newPrefix != ""
 		m.bar = t.progress(0, "copied")
 		ctx := cmd.Context()

@@ -17,10 +17,15 @@ var errInterrupted = errors.New("interrupted")
 type interruptible struct {
 	ctx  context.Context
 	from io.Reader
+	// bytewise limits each read to one byte, so that a buffer takes nothing beyond the end of a line.
+	bytewise bool
 }
 
 // Read implements io.Reader.
 func (r *interruptible) Read(b []byte) (int, error) {
+	if r.bytewise {
+		b = b[:min(len(b), 1)]
+	}
 	type part struct {
 		bytes []byte
 		err   error
