@@ -130,8 +130,13 @@ func (b *bulk) thin(t *testing.T, conn *grpc.ClientConn) {
 // fillAndThin fills the disk, kills the member and frees space, in three rounds.
 func (b *bulk) fillAndThin(t *testing.T, m *member.Member, disk string) {
 	for round := range 3 {
-		b.fill(t, m)
-		require.GreaterOrEqual(t, len(b.mu.sums)*bulkValue, 50<<20, "round %d", round)
+		// The member frees the space of a compaction in the background, and may refuse puts meanwhile.
+		if !eventually(func() bool {
+			b.fill(t, m)
+			return t.Failed() || len(b.mu.sums)*bulkValue >= 50<<20
+		}) {
+			t.Fatalf("round %d: the member holds only %d values; its log:\n%s", round, len(b.mu.sums), m.Log())
+		}
 		t.Logf("round %d: %d MiB in %d keys, %d MiB of the disk are free", round, len(b.mu.sums)*bulkValue>>20, len(b.mu.sums), smalldisk.Free(t, disk)>>20)
 		m.Kill()
 		m.Start()
