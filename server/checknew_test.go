@@ -43,14 +43,19 @@ func TestAskUntilAnswered_WaitsLongerForDNS(t *testing.T) {
 	}
 }
 
+// addSecond starts a cluster of one member, and adds a second one. It returns the settings with which that one joins.
+func addSecond(t *testing.T) (first *Member, second *Config) {
+	configs := clusterOf(t, 1)
+	first, second = start(t, configs[0]), joins(t, "second", configs)
+	_, err := call[etcdserverpb.MemberAddResponse](t, dial(t, first), "Cluster/MemberAdd", &etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(second.ListenPeerURLs)})
+	require.NoError(t, err)
+	return first, second
+}
+
 // The member would otherwise store the ID of another cluster, and keep it after the flag was corrected.
 func TestCheckNew_RefusesAMemberThatWasAdded(t *testing.T) {
 	t.Parallel()
-	configs := clusterOf(t, 1)
-	first := start(t, configs[0])
-	c := joins(t, "second", configs)
-	_, err := call[etcdserverpb.MemberAddResponse](t, dial(t, first), "Cluster/MemberAdd", &etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(c.ListenPeerURLs)})
-	require.NoError(t, err)
+	_, c := addSecond(t)
 	c.InitialClusterState = stateNew
 	require.ErrorContains(t, <-startInBackground(t, c, zap.NewNop()), "start it with --initial-cluster-state=existing")
 	c.InitialClusterState = stateExisting
@@ -75,11 +80,7 @@ func TestCheckNew_RefusesAMemberThatWasRemoved(t *testing.T) {
 // The cluster has grown, and the flags list its present members with the state new.
 func TestCheckNew_RefusesAnAddedMemberThatHasLostItsData(t *testing.T) {
 	t.Parallel()
-	configs := clusterOf(t, 1)
-	first := start(t, configs[0])
-	c := joins(t, "second", configs)
-	_, err := call[etcdserverpb.MemberAddResponse](t, dial(t, first), "Cluster/MemberAdd", &etcdserverpb.MemberAddRequest{PeerURLs: urlStrings(c.ListenPeerURLs)})
-	require.NoError(t, err)
+	first, c := addSecond(t)
 	second := start(t, c)
 	putKeys(t, first, "k") // the first member has then applied the client URLs of the second
 	require.NoError(t, second.Close())
