@@ -388,7 +388,10 @@ func TestLimits_TheLargestDurationsKeepDeadlines(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := rawDial(t, start(t, func(o *Options) { o.Limits = limits }))
-			p.headers(1, "Wait", false, "grpc-timeout", "50m")
+			if limits.KeepaliveTimeout != 0 {
+				p.until("a PING", func(e event) bool { return e.typ == http2.FramePing && !e.ack })
+			}
+			p.headers(1, "Echo", false, "grpc-timeout", "50m") // without a message, only the timer can end the call
 			p.push()
 			p.wantStatus(1, "4")
 		})
