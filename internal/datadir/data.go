@@ -325,12 +325,11 @@ func (d *Data) bootstrap(o *Options) error {
 	if err != nil {
 		return err
 	}
+	guard := d.directory.refuseRestoring
 	if begin.Fill != nil {
-		err = d.directory.beginRestore()
-	} else if err = d.directory.refuseRestoring(); err == nil {
-		err = d.directory.refuseUsedLog()
+		guard = d.directory.beginRestore
 	}
-	if err != nil {
+	if err := guard(); err != nil {
 		return err
 	}
 	id := store.Identity{ClusterID: begin.ClusterID, MemberID: begin.Self}
@@ -345,7 +344,7 @@ func (d *Data) bootstrap(o *Options) error {
 			return err
 		}
 	}
-	if err := d.directory.beginBootstrap(); err != nil {
+	if err := d.directory.beginBootstrap(begin.Fill != nil); err != nil {
 		return err
 	}
 	s := o.Store

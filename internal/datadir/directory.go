@@ -154,10 +154,15 @@ func (d *directory) refuseRestoring() error {
 	return err
 }
 
-// refuseUsedLog returns an error if a member has run on the log. After an interrupted bootstrap, another data
+// refuseUsedLog returns an error if a member may have run on the log. After an interrupted bootstrap, another data
 // directory may have taken over the same --wal-dir. Only a restore begins a log with a term above 1.
 func (d *directory) refuseUsedLog() error {
-	if log, err := wal.Read(d.fs, d.log); err == nil && log.HardState.GetTerm() > 1 {
+	switch log, err := wal.Read(d.fs, d.log); {
+	case errors.Is(err, wal.ErrNoLog):
+		return nil
+	case err != nil:
+		return fmt.Errorf("%w: %w", d.errStrayLog(), err)
+	case log.HardState.GetTerm() > 1:
 		return d.errStrayLog()
 	}
 	return nil
@@ -170,7 +175,7 @@ func (d *directory) errStrayLog() error {
 // beginBootstrap deletes the files of an interrupted bootstrap, and records that a new bootstrap has begun. It
 // refuses a directory with a store or log that is not from an interrupted bootstrap. The record has the path of the
 // new log, and only that log is deleted.
-func (d *directory) beginBootstrap() error {
+func (d *directory) beginBootstrap(restore bool) error {
 	interrupted, log, err := d.note(d.file(bootstrappingFile))
 	if err != nil {
 		return err
@@ -200,6 +205,11 @@ func (d *directory) beginBootstrap() error {
 	}
 	if err := d.lockLog(); err != nil {
 		return err
+	}
+	if interrupted && !restore {
+		if err := d.refuseUsedLog(); err != nil {
+			return err
+		}
 	}
 	if err := d.write(d.file(bootstrappingFile), d.log+"\n"); err != nil {
 		return err

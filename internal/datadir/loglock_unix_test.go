@@ -60,4 +60,10 @@ func TestOpen_KeepsALogThatAnotherDirectoryHasTakenOver(t *testing.T) {
 	log, err := wal.Read(vfs.Default, other.Log)
 	require.NoError(t, err)
 	require.Equal(t, 5, log.Len)
+
+	segments, err := filepath.Glob(filepath.Join(other.Log, "*.*"))
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(segments[0], []byte("damaged"), 0o600))
+	_, err = Open(failed)
+	require.ErrorContains(t, err, "holds a log but current is missing")
 }
