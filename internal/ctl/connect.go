@@ -231,11 +231,11 @@ func (t *tool) readPassword(prompt string) (string, error) {
 }
 
 func (t *tool) readSecret() (string, error) {
-	if f, ok := t.input.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+	if f, ok := t.input.from.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		return readUnseen(int(f.Fd()))
 	}
-	t.source.bytewise = true // the rest of stdin may be for the command of a lock
-	defer func() { t.source.bytewise = false }()
+	t.input.bytewise = true // the rest of stdin may be for the command of a lock
+	defer func() { t.input.bytewise = false }()
 	return t.readLine(maxPassword)
 }
 

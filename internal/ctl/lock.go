@@ -70,7 +70,7 @@ func (t *tool) runLocked(ctx context.Context, s *concurrency.Session, m *concurr
 		return ctx.Err()
 	}
 	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = t.input, behind(t.stdout), behind(t.stderr)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = t.input.from, behind(t.stdout), behind(t.stderr)
 	cmd.Env = append(slices.Clip(t.environ), "ETCD_LOCK_KEY="+m.Key(), fmt.Sprintf("ETCD_LOCK_REV=%d", m.Revision()))
 	for _, other := range passedSignals() {
 		if !signal.Ignored(other) { // the command inherits an ignored signal, as under nohup
@@ -104,7 +104,7 @@ func (t *tool) runLocked(ctx context.Context, s *concurrency.Session, m *concurr
 }
 
 func (t *tool) onTerminal() bool {
-	f, ok := t.input.(*os.File)
+	f, ok := t.input.from.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 

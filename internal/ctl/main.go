@@ -18,8 +18,7 @@ import (
 // tool is one run of etcdctl.
 type tool struct {
 	stdin   *bufio.Reader
-	source  *interruptible // the reader beneath stdin
-	input   io.Reader      // the reader beneath source
+	input   *interruptible // the unbuffered reader beneath stdin
 	stdout  io.Writer
 	stderr  io.Writer
 	environ []string
@@ -32,9 +31,9 @@ type tool struct {
 func Main(args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := signals.Context()
 	defer stop()
-	source := &interruptible{ctx: ctx, from: stdin}
+	input := &interruptible{ctx: ctx, from: stdin}
 	t := &tool{
-		stdin: bufio.NewReader(source), source: source, input: stdin, stdout: stdout, stderr: stderr,
+		stdin: bufio.NewReader(input), input: input, stdout: stdout, stderr: stderr,
 		environ: environ, level: zap.NewAtomicLevelAt(zap.WarnLevel),
 	}
 	for _, w := range []*io.Writer{&t.stdout, &t.stderr} {
@@ -83,7 +82,7 @@ func (t *tool) root() *cobra.Command {
 			return nil
 		},
 	}
-	root.SetIn(t.input)
+	root.SetIn(t.stdin)
 	root.SetOut(t.stdout)
 	root.SetErr(t.stderr)
 	root.SetUsageFunc(usage)
