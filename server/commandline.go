@@ -82,7 +82,7 @@ type argument struct {
 func (a *argument) Set(value string) error {
 	s := &a.line.table[a.row]
 	o := origin{place: "--" + s.name}
-	if value == "" && a.IsBoolFlag() && s.foreign == nil { // an unset variable in a script must not turn --client-cert-auth off
+	if value == "" && a.IsBoolFlag() { // an unset variable in a script must not turn --client-cert-auth off
 		a.line.problems = append(a.line.problems, problem{about: []string{s.id()}, text: o.with(value) + ": expected true or false"})
 		a.line.malformed = true
 	} else if !a.line.take(a.row, o, value) {
