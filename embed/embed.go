@@ -57,10 +57,10 @@ func (c *Config) settings(inside net.Listener) (*server.Config, []string, error)
 	}
 	// Dir and Name are not passed as flags, because flags are ignored with --config-file.
 	s.DataDir = cmp.Or(s.DataDir, c.Dir)
-	s.LogLevel = server.Default().LogLevel // the level debug would also serve the profiles of the program
 	if !s.Given("name") {
 		s.Name = cmp.Or(c.Name, s.Name)
 	}
+	s.LogLevel = server.Default().LogLevel // the level debug would also serve the profiles of the program
 	open := map[string]net.Listener{memory.String(): inside}
 	take := func(listeners []net.Listener, secure bool, flag string, listen *[]url.URL) error {
 		if len(listeners) > 0 && s.Given(flag) {
