@@ -174,7 +174,7 @@ func (d *directory) errStrayLog() error {
 
 // beginBootstrap deletes the files of an interrupted bootstrap, and records that a new bootstrap has begun. It
 // refuses a directory with a store or log that is not from an interrupted bootstrap. The record has the path of the
-// new log, and only that log is deleted.
+// new log, and only that log is deleted. restore means that the state is imported; refuseUsedLog then does not apply.
 func (d *directory) beginBootstrap(restore bool) error {
 	interrupted, log, err := d.note(d.file(bootstrappingFile))
 	if err != nil {
