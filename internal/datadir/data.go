@@ -344,7 +344,7 @@ func (d *Data) bootstrap(o *Options) error {
 			return err
 		}
 	}
-	if err := d.directory.beginBootstrap(begin.Fill != nil); err != nil {
+	if err := d.directory.beginBootstrap(); err != nil {
 		return err
 	}
 	s := o.Store

@@ -155,7 +155,7 @@ func (d *directory) refuseRestoring() error {
 }
 
 // refuseUsedLog returns an error if a member may have run on the log. After an interrupted bootstrap, another data
-// directory may have taken over the same --wal-dir. Only a restore begins a log with a term above 1.
+// directory may have taken over the same --wal-dir. The log of a first start has a term of at most 1.
 func (d *directory) refuseUsedLog() error {
 	switch log, err := wal.Read(d.fs, d.log); {
 	case errors.Is(err, wal.ErrNoLog):
@@ -174,8 +174,8 @@ func (d *directory) errStrayLog() error {
 
 // beginBootstrap deletes the files of an interrupted bootstrap, and records that a new bootstrap has begun. It
 // refuses a directory with a store or log that is not from an interrupted bootstrap. The record has the path of the
-// new log, and only that log is deleted. restore means that the state is imported; refuseUsedLog then does not apply.
-func (d *directory) beginBootstrap(restore bool) error {
+// new log, and only that log is deleted.
+func (d *directory) beginBootstrap() error {
 	interrupted, log, err := d.note(d.file(bootstrappingFile))
 	if err != nil {
 		return err
@@ -206,7 +206,7 @@ func (d *directory) beginBootstrap(restore bool) error {
 	if err := d.lockLog(); err != nil {
 		return err
 	}
-	if interrupted && !restore {
+	if interrupted {
 		if err := d.refuseUsedLog(); err != nil {
 			return err
 		}
