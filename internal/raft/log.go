@@ -35,6 +35,14 @@ const entryOverhead = 96
 
 func cost(e *raftpb.Entry) int64 { return int64(len(e.GetData())) + entryOverhead }
 
+// Cost returns the bytes of memory that entries use.
+func Cost(entries []*raftpb.Entry) (bytes int64) {
+	for _, e := range entries {
+		bytes += cost(e)
+	}
+	return bytes
+}
+
 func newLog(prevIndex, prevTerm uint64, entries []*raftpb.Entry) *Log {
 	l := &Log{prevIndex: prevIndex, prevTerm: prevTerm, entries: entries, sums: []int64{0}}
 	l.count(entries)

@@ -86,6 +86,7 @@ type Node struct {
 	lastChange         uint64
 	durableCommit      uint64 // a commit index that is on disk
 	installing         int    // snapshots in unfinished append tasks
+	unwritten          int64  // see UnwrittenBytes
 
 	leader leaderLog // comparison with the latest leader other than this member
 	// reads holds answered read barriers until the leader's log has been compared with this one.

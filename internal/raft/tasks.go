@@ -36,7 +36,11 @@ type Append struct {
 	CommitsChange bool
 
 	responses []*raftpb.Message
+	bytes     int64 // its part of Node.UnwrittenBytes
 }
+
+// taskOverhead is about the memory that an append task and its response use in addition to the entries.
+const taskOverhead = 512
 
 // Answered reports whether raft waits for the task.
 func (a *Append) Answered() bool { return len(a.responses) > 0 }
@@ -110,8 +114,15 @@ func (n *Node) newAppend(m *raftpb.Message) *Append {
 		a.MustSync = a.MustSync || a.CommitsChange || m.GetTerm() != n.term || m.GetVote() != n.vote
 		n.term, n.vote, n.commit = m.GetTerm(), m.GetVote(), m.GetCommit()
 	}
+	if a.Answered() {
+		a.bytes = taskOverhead + Cost(a.Entries)
+		n.unwritten += a.bytes
+	}
 	return a
 }
+
+// UnwrittenBytes returns the memory of the append tasks that raft waits for. LogBytes includes their entries only after Appended.
+func (n *Node) UnwrittenBytes() int64 { return n.unwritten }
 
 // noteChange updates lastChange for new entries, which replace the log from the index of entries[0] onward.
 func (n *Node) noteChange(entries []*raftpb.Entry) {
@@ -130,6 +141,7 @@ func (n *Node) Appended(a *Append) error {
 		n.installed(s)
 	}
 	n.log.append(a.Entries)
+	n.unwritten -= a.bytes
 	if a.MustSync && a.HardState != nil {
 		n.ready = n.gate.open(n.ready, a.HardState.GetTerm())
 		n.durableCommit = max(n.durableCommit, a.HardState.GetCommit())

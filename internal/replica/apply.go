@@ -172,6 +172,7 @@ func (r *Core) finish(a *raft.Apply, o outcome) error {
 	}
 	for _, e := range a.Entries {
 		r.unflushed += uint64(len(e.GetData()))
+		r.untrimmed += uint64(len(e.GetData()))
 	}
 	conf, err := r.c.Node.Applied(a, o.changes)
 	if err != nil {

@@ -51,7 +51,7 @@ type Config struct {
 	// then keeps fewer entries for other members. ShortOfMemory is called on the loop's goroutine and must not block.
 	ShortOfMemory func() (usable int64, short bool)
 	// FreeMemory, if set, returns the bytes that the process may take in addition. With few of them, a follower accepts entries only
-	// as fast as it applies them. FreeMemory is called on the loop's goroutine and must not block.
+	// as fast as it applies them. FreeMemory is called on any goroutine and must not block.
 	FreeMemory func() int64
 	// Unbounded, if set, reports whether the time to apply a request can grow with the size of the state. The apply
 	// stage applies such a request, and each large task, so that the loop keeps sending heartbeats.

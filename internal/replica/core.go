@@ -63,6 +63,7 @@ type Core struct {
 	slowDisk     slowDisk
 	uncommitted  uncommitted
 	firstNeeded  uint64 // first entry that the leader keeps for a member that lacks it; 0 if unknown
+	untrimmed    uint64 // bytes of the entries that were applied since the last trim
 	unflushed    uint64 // bytes of the entries that were applied since the loop last requested a flush
 	flushedEntry uint64 // the applied index at that flush, which may still be running
 	prepareAt    int64  // tick before which no segment is prepared
@@ -223,6 +224,7 @@ func (r *Core) step() error {
 	if r.in.ticked {
 		return r.tick()
 	}
+	r.trimEarly()
 	return nil
 }
 
@@ -264,9 +266,13 @@ func (r *Core) takeResults() error {
 // stepMessages gives the messages of other members to raft.
 func (r *Core) stepMessages() error {
 	node := r.c.Node
+	var taken int64 // bytes of entries that are in no append task yet
 	for _, m := range r.in.messages {
-		if m.GetType() == raftpb.MsgApp && r.gap.Load() > 0 && node.UnappliedBytes() > r.mostUnapplied() {
-			continue // applying is too slow; the leader sends it again
+		if m.GetType() == raftpb.MsgApp {
+			if r.overloaded(taken) {
+				continue
+			}
+			taken += raft.Cost(m.GetEntries())
 		}
 		if m.GetType() == raftpb.MsgSnap {
 			r.offered = append(r.offered, m.GetSnapshot().GetMetadata())

@@ -140,15 +140,15 @@ func (b *inbox) read(c Caller, patience int64) error {
 	return nil
 }
 
-// receive queues a message of another member.
-func (b *inbox) receive(m *raftpb.Message) error {
+// receive queues a message of another member, unless the queued messages exceed backlog bytes.
+func (b *inbox) receive(m *raftpb.Message, backlog int64) error {
 	size := proto.Size(m)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.mu.err != nil {
 		return b.mu.err
 	}
-	if len(b.mu.messages) >= maxQueuedMessages || b.mu.size+size > maxQueuedMessageBytes {
+	if len(b.mu.messages) >= maxQueuedMessages || b.mu.size+size > maxQueuedMessageBytes || int64(b.mu.size) > backlog {
 		return errInboxFull
 	}
 	b.mu.messages = append(b.mu.messages, m)

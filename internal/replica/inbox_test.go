@@ -24,12 +24,12 @@ func TestProposal_LargestRequestReachesAFollower(t *testing.T) {
 		Entries: []*raftpb.Entry{{Type: raftpb.EntryConfChangeV2.Enum(), Term: largest, Index: largest, Data: data}},
 	}
 	require.LessOrEqual(t, proto.Size(m), raft.LargestMessage)
-	follower := newInbox()
+	follower := &Core{inbox: newInbox()}
 	for range 1000 {
-		require.NoError(t, follower.receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: largest, To: largest, Term: largest, Commit: largest}))
+		require.NoError(t, follower.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: largest, To: largest, Term: largest, Commit: largest}))
 	}
-	require.NoError(t, follower.receive(m))
-	require.ErrorIs(t, follower.receive(m), errInboxFull, "the inbox is still limited")
+	require.NoError(t, follower.Receive(m))
+	require.ErrorIs(t, follower.Receive(m), errInboxFull, "the inbox is still limited")
 }
 
 // A connection calls Kick after each burst of calls, also if it has answered all of them itself.

@@ -58,7 +58,7 @@ func (r *Core) Confirm(c Caller) error { return r.inbox.read(confirmation{c}, r.
 // Receive queues a message from another member, which must have been checked (see
 // raft.Node.Step). The Core keeps the message. An error means that it was dropped. Call Kick,
 // as for Propose.
-func (r *Core) Receive(m *raftpb.Message) error { return r.inbox.receive(m) }
+func (r *Core) Receive(m *raftpb.Message) error { return r.inbox.receive(m, r.mostQueued(m)) }
 
 // ReportUnreachable reports that messages to a member were lost.
 func (r *Core) ReportUnreachable(id uint64) { r.inbox.unreachable(id) }

@@ -27,18 +27,25 @@ const (
 	pinnedBytes = 512 << 20
 	// scarceShare lowers followerBytes and pinnedBytes to 1/scarceShare of the usable memory, while little of it is left.
 	scarceShare = 16
-	// unappliedShare limits the unapplied entries of a follower to 1/unappliedShare of the free memory. The appends in
-	// flight and the copies for the store take memory, too.
-	unappliedShare = 4
 	// receiverTimeouts is for how many request timeouts the log is kept for a silent member that got a snapshot.
 	receiverTimeouts = 4
 	// trimSteps lets the entries for a follower exceed their limit, until 1/trimSteps of them can be dropped.
 	trimSteps = 16
+	// untrimmedBytes is how much a follower applies before it trims its log between two ticks.
+	untrimmedBytes = 2 << 20
 )
+
+// trimEarly trims the log of a follower that catches up. It can apply several times KeptBytes within a tick.
+func (r *Core) trimEarly() {
+	if r.untrimmed > untrimmedBytes && !r.install.running && !r.c.Node.Status().IsLeader {
+		r.trim()
+	}
+}
 
 // trim drops applied entries from memory.
 func (r *Core) trim() {
 	node := r.c.Node
+	r.untrimmed = 0
 	if node.Pinned() != 0 && node.Pinned() < r.excess(pinnedBytes) {
 		r.c.Logger.Warn("giving up snapshot: retained raft log is too large", zap.Int64("bytes", node.LogBytes()))
 		node.LetGo()
@@ -69,15 +76,6 @@ func (r *Core) excess(limit int64) uint64 {
 		}
 	}
 	return r.c.Node.Excess(limit)
-}
-
-// mostUnapplied returns the bytes of unapplied entries above which a follower drops appends. The leader's flow control
-// follows the log of a follower, not its state. So a follower that catches up could fill its memory with them.
-func (r *Core) mostUnapplied() int64 {
-	if r.c.FreeMemory == nil {
-		return 2 * maxLogBytes
-	}
-	return min(2*maxLogBytes, max(r.c.FreeMemory()/unappliedShare, KeptBytes))
 }
 
 // droppableForAll returns the last entry that a leader need not keep for any member. The entries after old are

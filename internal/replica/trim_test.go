@@ -122,17 +122,13 @@ func TestTrim_KeepsLessWhileMemoryIsShort(t *testing.T) {
 	}
 }
 
-func TestFollower_LimitsUnappliedEntriesByItsMemory(t *testing.T) {
-	const entryBytes = 5 << 20
-	for free, accepted := range map[int64]uint64{-1: 4, 128 << 20: 7, 1 << 40: 20} {
-		f := newStepped(t)
-		f.busy, f.core.c.FreeMemory = true, func() int64 { return free } // only the apply stage applies
-		for index := range uint64(22) {
-			f.commit(index+1, entryBytes)
-		}
-		require.Equal(t, accepted, f.core.Status().Commit, "%d free bytes", free)
+func TestFollower_TrimsBetweenTicks(t *testing.T) {
+	const entryBytes = 1 << 20
+	f := newStepped(t)
+	for index := range uint64(3 * KeptBytes / entryBytes) {
+		f.commit(index+1, entryBytes)
 		f.runStages()
-		f.commit(accepted+1, entryBytes)
-		require.Equal(t, accepted+1, f.core.Status().Commit, "after the apply stage")
+		require.LessOrEqual(t, f.core.c.Node.LogBytes(), int64(KeptBytes+untrimmedBytes+2*entryBytes))
 	}
+	require.Greater(t, f.core.c.Node.LogBytes(), int64(KeptBytes-2*entryBytes))
 }
