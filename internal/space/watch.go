@@ -90,26 +90,34 @@ func (w *Watch) AdmitFiles(bytes int64) bool {
 	}
 }
 
-// AdmitDefragment is AdmitFiles for a step of a defragmentation. While writes are refused, the step may use the
-// headroom. Otherwise it may not, because writes would then be refused until Plan.Fine is reached.
+// AdmitDefragment is AdmitFiles for a step of a defragmentation. Before it refuses, it measures again, because earlier steps have
+// freed space since the last Look. While writes are refused, the step may use the space between Plan.Low and Plan.Critical.
+// Otherwise it may not, because writes would then be refused until Plan.Fine is reached.
 func (w *Watch) AdmitDefragment(bytes int64) bool {
-	return w.AdmitFiles(bytes) || w.Low() && w.hasHeadroom(bytes)
+	if w.AdmitFiles(bytes) {
+		return true
+	}
+	r, ok := w.dataRoom()
+	if w.Low() {
+		return ok && min(r.free, r.plan.Low)-bytes >= r.plan.Critical
+	}
+	return ok && r.free-bytes >= r.plan.Low
 }
 
 // AdmitSnapshot is AdmitFiles for a snapshot that replaces the store. If it is smaller than the store, it frees space,
-// and may use the headroom.
+// and may use all space above Plan.Critical.
 func (w *Watch) AdmitSnapshot(bytes int64) bool {
-	return w.AdmitFiles(bytes) || bytes < w.stored.Load() && w.hasHeadroom(bytes)
+	if w.AdmitFiles(bytes) {
+		return true
+	}
+	r, ok := w.dataRoom()
+	return ok && bytes < w.stored.Load() && r.free-bytes >= r.plan.Critical
 }
 
-// hasHeadroom measures whether bytes fit into the free space between Plan.Low and Plan.Critical, which writes do not use.
-func (w *Watch) hasHeadroom(bytes int64) bool {
+// dataRoom measures the free space of the data directory. Unlike measure, it may be called on any goroutine.
+func (w *Watch) dataRoom() (r room, ok bool) {
 	u, err := Usage(w.o.FS, w.o.Data)
-	if err != nil {
-		return false
-	}
-	r := newRoom(w.o.Data, u, w.stored.Load())
-	return min(r.free, r.plan.Low)-bytes >= r.plan.Critical
+	return newRoom(w.o.Data, u, w.stored.Load()), err == nil
 }
 
 // Low reports whether writes are refused now.

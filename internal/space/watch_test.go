@@ -316,3 +316,25 @@ func TestHeadroom_IsForFilesThatFreeSpace(t *testing.T) {
 		require.False(t, admit(65*mib))
 	}
 }
+
+// The follower cannot shrink its store in another way, because it cannot apply the compaction.
+func TestAdmitSnapshot_UsesAllSpaceAboveCritical(t *testing.T) {
+	const total, stored, free = 8192 * mib, 2048 * mib, 1536 * mib
+	d, w, _ := world(t)
+	d.total["/data"], d.used["/data"] = total, total-free
+	w.Look(stored)
+	fits := free - PlanFor(total, stored).Critical
+	require.True(t, w.AdmitSnapshot(fits))
+	require.False(t, w.AdmitSnapshot(fits+1))
+}
+
+func TestAdmitDefragment_UsesTheSpaceThatEarlierStepsHaveFreed(t *testing.T) {
+	plan := PlanFor(size, stored)
+	d, w, _ := world(t)
+	d.leave("/data", plan.Low+16*mib)
+	w.Look(stored)
+	require.True(t, w.AdmitDefragment(12*mib))
+	d.leave("/data", plan.Low+20*mib) // the step has replaced a segment of 16 MiB
+	require.True(t, w.AdmitDefragment(20*mib))
+	require.False(t, w.AdmitDefragment(21*mib))
+}
