@@ -169,6 +169,9 @@ func (d *Data) open(o *Options) error {
 			return err
 		}
 	}
+	if err := wal.RemoveTemporary(d.directory.fs, o.Log); err != nil { // on a full disk, the store needs their space
+		return err
+	}
 	o.Store.Dir = path
 	there := o.Store
 	there.MustExist = true

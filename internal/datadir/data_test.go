@@ -152,3 +152,15 @@ func TestOpen_KeptBytesLimitOnlyAppliedEntries(t *testing.T) {
 		require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 	}
 }
+
+func TestOpen_UsesTheSpaceOfASpareSegment(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 1)
+	require.NoError(t, d.Log.Prepare())
+	killed := fs.KillImage()
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+
+	killed.SetCapacity(killed.Used())
+	d = openMember(t, killed, 1)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}

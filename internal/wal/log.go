@@ -144,10 +144,8 @@ func Clear(fs vfs.FS, dir string) error {
 	for _, id := range ids {
 		names = append(names, segmentName(id))
 	}
-	for _, name := range names {
-		if err := fs.Remove(fs.PathJoin(dir, name)); err != nil {
-			return fmt.Errorf("wal: clear %s: %w", dir, err)
-		}
+	if err := removeFiles(fs, dir, names); err != nil {
+		return fmt.Errorf("wal: clear %s: %w", dir, err)
 	}
 	return nil
 }

@@ -154,8 +154,25 @@ func (l *Log) removeTemporary() error {
 	if err != nil {
 		return err
 	}
+	return removeFiles(l.opts.FS, l.opts.Dir, names)
+}
+
+// RemoveTemporary removes the temporary files of the log in dir, as Open does. The log must not be open. If dir has no log,
+// RemoveTemporary does nothing.
+func RemoveTemporary(fs vfs.FS, dir string) error {
+	ids, names, err := listSegments(fs, dir)
+	if len(ids) > 0 {
+		err = removeFiles(fs, dir, names)
+	}
+	if err != nil && !isNotExist(err) {
+		return fmt.Errorf("wal: remove temporary files: %w", err)
+	}
+	return nil
+}
+
+func removeFiles(fs vfs.FS, dir string, names []string) error {
 	for _, name := range names {
-		if err := l.opts.FS.Remove(l.opts.FS.PathJoin(l.opts.Dir, name)); err != nil {
+		if err := fs.Remove(fs.PathJoin(dir, name)); err != nil {
 			return err
 		}
 	}
