@@ -154,15 +154,16 @@ func (d *directory) refuseRestoring() error {
 	return err
 }
 
-// refuseUsedLog returns an error if a member may have run on the log. After an interrupted bootstrap, another data
-// directory may have taken over the same --wal-dir. The log of a first start has a term of at most 1.
+// refuseUsedLog returns an error if the log is not that of a first start. After an interrupted bootstrap, another data
+// directory may have taken over the same --wal-dir. The log of a first start has a term of at most 1. So has
+// that of a restore, but it does not begin at entry 1.
 func (d *directory) refuseUsedLog() error {
 	switch log, err := wal.Read(d.fs, d.log); {
 	case errors.Is(err, wal.ErrNoLog):
 		return nil
 	case err != nil:
 		return fmt.Errorf("%w: %w", d.errStrayLog(), err)
-	case log.HardState.GetTerm() > 1:
+	case log.HardState.GetTerm() > 1 || log.Prev.Index > 0:
 		return d.errStrayLog()
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/member"
+	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
 )
 
@@ -39,15 +40,30 @@ func TestOpen_RefusesTheLogOfARunningMember(t *testing.T) {
 	run(copied, func() {})
 }
 
-// A first start has failed, and the operator has gone on with another data directory.
-func TestOpen_KeepsALogThatAnotherDirectoryHasTakenOver(t *testing.T) {
-	failed, other := onDisk(t.TempDir()), onDisk(t.TempDir())
+// afterFailedStart returns a data directory with a failed first start, and a new one with the same directory for the log.
+func afterFailedStart(t *testing.T) (failed, other Options) {
+	failed, other = onDisk(t.TempDir()), onDisk(t.TempDir())
 	failed.Log = t.TempDir()
 	other.Log = failed.Log
 	home := filepath.Join(failed.Path, homeDir)
 	require.NoError(t, os.Mkdir(home, 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(home, bootstrappingFile), []byte(failed.Log+"\n"), 0o600))
+	return failed, other
+}
 
+func TestOpen_KeepsTheLogOfARestore(t *testing.T) {
+	failed, other := afterFailedStart(t)
+	other.Begin = func() (Beginning, error) {
+		return Beginning{Self: 1, ClusterID: 1, Fill: func(*store.Store) (store.Applied, error) { return store.Applied{Index: 1, Term: 1}, nil }}, nil
+	}
+	openAndClose(t, other)
+	_, err := Open(failed)
+	require.ErrorContains(t, err, "holds a log but current is missing")
+	openAndClose(t, other)
+}
+
+func TestOpen_KeepsALogThatAnotherDirectoryHasTakenOver(t *testing.T) {
+	failed, other := afterFailedStart(t)
 	d, err := Open(other)
 	require.NoError(t, err)
 	_, err = Open(failed)
