@@ -26,8 +26,12 @@ type snapshots struct {
 		received []*received       // complete, and not in force
 	}
 	receiving atomic.Bool
+	stuck     atomic.Int32   // engines of copies in format 2 that have failed to write
 	deleting  sync.WaitGroup // the goroutines of inBackground
 }
+
+// mostStuck limits snapshots.stuck. Such an engine cannot be closed, so it keeps its memory and its descriptors.
+const mostStuck = 3
 
 // received is a store that came from another member.
 type received struct {
@@ -93,6 +97,9 @@ func (d *Data) Archive(index uint64) (io.ReadCloser, error) {
 // ArchiveFormat2 is Archive in the format that members of the first released version read. It writes a second copy,
 // which the callback adapt may change. When the archive is closed, that copy is deleted in the background, as by Retire.
 func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, failed func(error)) (io.ReadCloser, error) {
+	if d.snapshots.stuck.Load() >= mostStuck {
+		return nil, fmt.Errorf("datadir: %d copies in format 2 have failed to write: check the disk, and restart this member or move the leadership", mostStuck)
+	}
 	from, err := d.OpenCopy(index)
 	if err != nil {
 		return nil, err
@@ -104,6 +111,9 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, fail
 	}
 	if err == nil {
 		err = from.CopyToFormat2(d.copies, dir, adapt)
+	}
+	if errors.Is(err, store.ErrDead) {
+		d.snapshots.stuck.Add(1)
 	}
 	var a *archive
 	if err = store.Join(err, from.Close()); err == nil {

@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -148,6 +149,30 @@ func TestArchiveFormat2_DeletesItsCopyInTheBackground(t *testing.T) {
 	require.Len(t, waiting, 2)
 	waiting[1]()
 	require.False(t, d.shared())
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}
+
+func TestArchiveFormat2_LimitsItsFailedEngines(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 1)
+	archiveOf(t, d)
+	var engines atomic.Int32
+	fs.Inject(func(op disk.Op, name string) error {
+		if op == disk.OpWrite && strings.Contains(name, copyPrefix) && strings.HasSuffix(name, ".sst") {
+			engines.Add(1)
+			return syscall.EIO
+		}
+		return nil
+	})
+	for try := range mostStuck + 2 {
+		_, err := d.ArchiveFormat2(9, nil, func(err error) { t.Error(err) })
+		if try < mostStuck {
+			require.ErrorIs(t, err, syscall.EIO)
+		} else {
+			require.ErrorContains(t, err, "restart this member")
+		}
+	}
+	require.EqualValues(t, mostStuck, engines.Load())
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }
 
