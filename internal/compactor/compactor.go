@@ -101,7 +101,8 @@ func (p *periodic) Due(now time.Duration, revision int64) (at int64, ok bool) {
 		p.samples = p.samples[1:]
 	}
 	oldest := p.samples[0]
-	if now-oldest.at < p.period || oldest.revision <= p.compacted || p.any && now-p.last < p.interval {
+	early := p.any && now-p.last < p.interval-p.Pace()/2 // the last call may have been late
+	if now-oldest.at < p.period || oldest.revision <= p.compacted || early {
 		return 0, false
 	}
 	return oldest.revision, true

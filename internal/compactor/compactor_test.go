@@ -44,6 +44,19 @@ func TestPeriodic_LongPeriodIsCompactedEveryHour(t *testing.T) {
 	require.Equal(t, []int64{1, 101, 201}, revs)
 }
 
+func TestPeriodic_KeepsItsIntervalAfterALateCall(t *testing.T) {
+	p, err := Parse(ModePeriodic, "1h")
+	require.NoError(t, err)
+	p.Due(0, 1)
+	p.Due(time.Hour, 2)
+	p.Done(time.Hour+time.Millisecond, 0)
+	_, ok := p.Due(2*time.Hour-p.Pace(), 3)
+	require.False(t, ok)
+	at, ok := p.Due(2*time.Hour, 4)
+	require.True(t, ok)
+	require.EqualValues(t, 2, at)
+}
+
 func TestPeriodic_RetriesAFailedCompaction(t *testing.T) {
 	p, err := Parse(ModePeriodic, "10m")
 	require.NoError(t, err)
