@@ -24,6 +24,7 @@ func run(c *Config, logger *zap.Logger, environ []string) error {
 	if !c.servesProfiles() {
 		runtime.MemProfileRate = 0 // the samples cost a hundredth of the CPU time of writes
 	}
+	processors.Claim()
 	env := defaultEnvironment()
 	env.processForced = c.ForceNewCluster
 	return withRestarts(ctx, c, func(c *Config) (restart bool, err error) {

@@ -17,9 +17,18 @@ import (
 // cannot interrupt the release. A call that stops all goroutines meanwhile would keep them stopped for that long.
 var count struct {
 	sync.Mutex
-	own   int  // GOMAXPROCS without the extra processors
-	fixed bool // own is not the default of the runtime
-	extra int
+	own     int  // GOMAXPROCS without the extra processors
+	fixed   bool // own is not the default of the runtime
+	claimed bool // see Claim
+	extra   int
+}
+
+// Claim declares that no other code of the process sets GOMAXPROCS. Otherwise a value that differs from the default counts as set by
+// that code, and stays after a loan. The runtime notices a resized container a second late, so that guess can be wrong.
+func Claim() {
+	count.Lock()
+	defer count.Unlock()
+	count.claimed = true
 }
 
 // Own returns GOMAXPROCS without the extra processors.
@@ -86,7 +95,7 @@ func onExtra(work func()) {
 func addLocked(n int) {
 	if count.extra == 0 {
 		count.own = runtime.GOMAXPROCS(0)
-		count.fixed = os.Getenv("GOMAXPROCS") != "" || restoreDefault() != count.own
+		count.fixed = os.Getenv("GOMAXPROCS") != "" || !count.claimed && restoreDefault() != count.own
 	}
 	count.extra += n
 	runtime.GOMAXPROCS(count.own + count.extra)

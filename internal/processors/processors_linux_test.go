@@ -8,10 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A container is resized during a loan. Here the affinity of the calling thread changes the default of GOMAXPROCS.
-func TestRemove_FollowsANewDefault(t *testing.T) {
+// resizable returns a function that lowers the default of GOMAXPROCS to 1, as the resize of a container does. It changes the
+// affinity of the calling thread.
+func resizable(t *testing.T) (resize func()) {
 	t.Setenv("GOMAXPROCS", "")
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	before := runtime.GOMAXPROCS(0)
+	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 	if restoreDefault() == 1 {
 		t.Skip("the test needs two CPUs")
 	}
@@ -23,8 +25,23 @@ func TestRemove_FollowsANewDefault(t *testing.T) {
 			one.Set(cpu)
 		}
 	}
+	return func() { require.NoError(t, unix.SchedSetaffinity(0, &one)) }
+}
+
+func TestRemove_FollowsANewDefault(t *testing.T) {
+	resize := resizable(t)
 	Add(1)
-	require.NoError(t, unix.SchedSetaffinity(0, &one))
+	resize()
+	Remove(1)
+	require.Equal(t, 1, runtime.GOMAXPROCS(0))
+}
+
+func TestClaim_FollowsAResizeJustBeforeALoan(t *testing.T) {
+	resize := resizable(t)
+	Claim()
+	defer func() { count.claimed = false }()
+	resize()
+	Add(1)
 	Remove(1)
 	require.Equal(t, 1, runtime.GOMAXPROCS(0))
 }
