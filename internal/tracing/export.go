@@ -52,6 +52,13 @@ func newExporter(c Config) *exporter {
 
 func (e *exporter) close() { e.transport.CloseIdleConnections() }
 
+// reconnect makes the next export use a new connection. After a timeout the transport would keep the old one, although the
+// host of the collector may be gone. If the old connection is not idle yet, it ends by IdleConnTimeout.
+func (e *exporter) reconnect() {
+	e.close()
+	e.transport = e.transport.Clone()
+}
+
 // export makes one unary call over gRPC. The error is a status if the collector has answered
 // with one.
 func (e *exporter) export(ctx context.Context, spans []*tracepb.Span) error {
@@ -73,6 +80,7 @@ func (e *exporter) export(ctx context.Context, spans []*tracepb.Span) error {
 	req.Header.Set("TE", "trailers")
 	res, err := e.transport.RoundTrip(req)
 	if err != nil {
+		e.reconnect()
 		return err
 	}
 	defer res.Body.Close()
