@@ -190,7 +190,7 @@ func (r *registry) register(ctx context.Context, key string, self *Member) error
 }
 
 // wait blocks until the cluster is complete. It returns an error if other members have taken the
-// last places.
+// last places, or the registration was deleted.
 func (r *registry) wait(ctx context.Context, key string) (string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -205,6 +205,9 @@ func (r *registry) wait(ctx context.Context, key string) (string, error) {
 				return "", r.full(now)
 			}
 			return r.initialCluster(now)
+		}
+		if !now.has(key) {
+			return "", fmt.Errorf("--discovery-token %s: the registration %s was deleted: start this member again", r.Token, key)
 		}
 		r.Logger.Info("waiting for other members to register at the discovery service", zap.Int("registered", len(now.members)), zap.Int("size", now.size))
 		if changes == nil {

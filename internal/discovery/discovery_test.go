@@ -101,3 +101,20 @@ func TestJoin_OutlivesACompaction(t *testing.T) {
 	require.NoError(t, <-done)
 	require.Equal(t, "a=http://127.0.0.1:1,b=http://127.0.0.1:2", found)
 }
+
+func TestJoin_EndsIfItsRegistrationIsDeleted(t *testing.T) {
+	const members = "/_etcd/registry/blue/members/"
+	ctx, service, other := startService(t)
+	put, err := other.Put(ctx, "/_etcd/registry/blue/_config/size", "2")
+	require.NoError(t, err)
+	done := make(chan error, 1)
+	go func() {
+		_, err := discovery.Join(ctx, discovery.Options{Token: "blue", Client: service, RequestTimeout: time.Minute, Logger: zap.NewNop()},
+			discovery.Member{ID: 1, Name: "a", PeerURLs: []string{"http://127.0.0.1:1"}})
+		done <- err
+	}()
+	<-other.Watch(ctx, members, client.WithPrefix(), client.WithRev(put.Header.Revision+1))
+	_, err = other.Delete(ctx, members, client.WithPrefix())
+	require.NoError(t, err)
+	require.ErrorContains(t, <-done, "the registration "+members+"1 was deleted")
+}
