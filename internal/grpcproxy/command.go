@@ -25,6 +25,7 @@ import (
 	"etcd.alt/internal/rpc"
 	"etcd.alt/internal/socket"
 	"etcd.alt/internal/srv"
+	"etcd.alt/internal/web"
 )
 
 // settings are the flags of "etcd grpc-proxy start".
@@ -247,9 +248,9 @@ func (s *settings) serve(ctx context.Context, p *Proxy, roster *Roster, cluster 
 			l.Close()
 			return err
 		}
-		web := &http.Server{Handler: p.Web(s.pprof), ReadHeaderTimeout: webTimeout, ErrorLog: zap.NewStdLog(zap.NewNop())}
-		defer web.Close()
-		tasks.Go(func() { failed <- web.Serve(m) })
+		metrics := &http.Server{Handler: p.Web(s.pprof), ReadHeaderTimeout: webTimeout, IdleTimeout: web.MetricsIdleTimeout, ErrorLog: zap.NewStdLog(zap.NewNop())}
+		defer metrics.Close()
+		tasks.Go(func() { failed <- metrics.Serve(m) })
 	}
 	tasks.Go(func() { failed <- p.Serve(l) })
 	tasks.Go(func() { roster.Run(ctx) })
