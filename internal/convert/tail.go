@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -22,6 +23,7 @@ import (
 const advice = "start upstream's etcd once more, put or delete a key, and stop it with SIGTERM"
 
 // checkTail returns an error if an entry of the tail could get another result. v and authEnabled are those of the database.
+// checkTail sorts v.Members.
 func checkTail(v *member.View, authEnabled bool, tail []*raftpb.Entry) error {
 	// Members of 3.6 are converted one by one under load, and work together with this program anyway.
 	older := v.Version < "3.6" // no older version has a minor number of two digits
@@ -38,6 +40,8 @@ func checkTail(v *member.View, authEnabled bool, tail []*raftpb.Entry) error {
 			return fmt.Errorf("entry %d is not in the database, and this program checks it more strictly: %s", e.GetIndex(), advice)
 		}
 	}
+	// The database orders its members by the hexadecimal text of their IDs.
+	slices.SortFunc(v.Members, func(a, b member.Member) int { return cmp.Compare(a.ID, b.ID) })
 	return checkChanges(v, tail)
 }
 

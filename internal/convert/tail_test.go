@@ -40,6 +40,8 @@ func TestCheckTail_RefusesChangesThatWouldGetAnotherResult(t *testing.T) {
 		err := checkTail(stored, false, c.tail)
 		require.Equal(t, c.refused, err != nil, "%s: %v", name, err)
 	}
+	inDatabaseOrder := &member.View{Members: []member.Member{peer(0x30, "a"), peer(0x80, "c"), peer(0xf, "d")}}
+	require.Error(t, checkTail(inDatabaseOrder, false, []*raftpb.Entry{add(4, "b"), move(0xf, "d")}))
 }
 
 func TestCheckTail_RefusesRequestsThatWouldGetAnotherResult(t *testing.T) {
