@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -164,13 +165,16 @@ func (d *Data) open(o *Options) error {
 	if err := d.directory.refuseSecondLog(); err != nil {
 		return err
 	}
-	for _, dir := range []string{d.directory.home, path, o.Log} {
+	for _, dir := range []string{d.directory.home, path} {
 		if err := d.directory.restrict(dir, true); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	if err := wal.RemoveTemporary(d.directory.fs, o.Log); err != nil { // on a full disk, the store needs their space
-		return err
+	// A wrong --wal-dir must stay as it is. Only openLog finds out whether a new one has the log of this member.
+	if o.Log == cmp.Or(d.directory.markedLog(), d.directory.file(logDir)) {
+		if err := wal.RemoveTemporary(d.directory.fs, o.Log); err != nil { // on a full disk, the store needs their space
+			return err
+		}
 	}
 	o.Store.Dir = path
 	there := o.Store
@@ -181,7 +185,10 @@ func (d *Data) open(o *Options) error {
 	}
 	d.store.Store(s)
 	if err = d.openLog(o); err == nil {
-		if err = d.directory.markLog(); err != nil {
+		if err = d.directory.restrict(o.Log, true); err == nil {
+			err = d.directory.markLog()
+		}
+		if err != nil {
 			err = store.Join(err, d.Log.Close())
 		}
 	}

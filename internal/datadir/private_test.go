@@ -62,6 +62,32 @@ func TestOpen_DataIsReadableByItsOwnerOnly(t *testing.T) {
 	require.NoError(t, d.Close())
 }
 
+func TestOpen_LeavesAWrongLogDirectoryAsItIs(t *testing.T) {
+	top := t.TempDir()
+	members := []member.Member{{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}, {ID: 2, PeerURLs: []string{"http://127.0.0.1:2"}}}
+	start := func(data, log string, self uint64) error {
+		d, err := Open(Options{FS: vfs.Default, Path: filepath.Join(top, data), Log: filepath.Join(top, log),
+			WAL: wal.Options{Salt: 1, SegmentBytes: 1 << 20}, Begin: NewCluster(self, members)})
+		if err != nil {
+			return err
+		}
+		return errors.Join(d.Log.Close(), d.Close())
+	}
+	require.NoError(t, start("data", "log", 1))
+	require.NoError(t, start("other data", "other log", 2))
+	require.NoError(t, os.Mkdir(filepath.Join(top, "no log"), 0o700))
+	for _, wrong := range []string{"other log", "no log"} {
+		dir := filepath.Join(top, wrong)
+		temporary := filepath.Join(dir, "0.tmp")
+		require.NoError(t, errors.Join(os.Chmod(dir, 0o755), os.WriteFile(temporary, nil, 0o600)))
+		require.Error(t, start("data", wrong, 1))
+		info, err := os.Stat(dir)
+		require.NoError(t, err)
+		require.EqualValues(t, 0o755, info.Mode().Perm(), wrong)
+		require.FileExists(t, temporary)
+	}
+}
+
 // A process may have two members, and name the directory of one of them in two ways.
 func TestOpen_DirectoryWithTwoNamesIsInUse(t *testing.T) {
 	top := t.TempDir()
