@@ -18,7 +18,6 @@ import (
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/peerurl"
-	"etcd.alt/internal/space/free"
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
 )
@@ -198,7 +197,7 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 		return fmt.Errorf("--data-dir %q is not empty any more: another process has made data there", r.dataDir)
 	case empty && err != nil:
 		err = errors.Join(err, clean(r.dataDir), clean(r.walDir))
-	case begun && free.Exhausted(err):
+	case begun && err != nil:
 		err = errors.Join(err, clean(r.dataDir)) // no store was opened, so no log was written
 	default:
 		return err

@@ -104,6 +104,16 @@ func TestRestore_LeavesALogThatCameMeanwhile(t *testing.T) {
 	require.Equal(t, len(entries), logLen(t, other, log))
 }
 
+func TestRestore_CanBeRepeatedAfterAWrongLogDirectory(t *testing.T) {
+	top, file := t.TempDir(), snapshot(t)
+	dir, log, volume := filepath.Join(top, "data"), filepath.Join(top, "log"), filepath.Join(top, "volume")
+	require.NoError(t, os.Symlink(volume, log))
+	run(t, exitError, "snapshot", "restore", file, "--data-dir", dir, "--wal-dir", log)
+	require.NoDirExists(t, dir)
+	require.NoError(t, os.Mkdir(volume, 0o700))
+	run(t, 0, "snapshot", "restore", file, "--data-dir", dir, "--wal-dir", log)
+}
+
 // The replay of an archive may take minutes. If the process is killed meanwhile, no member starts on the directory. The
 // temporary files are inside it, and private.
 func TestRestore_MarksTheDirectoryBeforeItReadsAnArchive(t *testing.T) {
