@@ -22,10 +22,13 @@ func (r *Core) mostUnapplied() int64 {
 }
 
 // overloaded reports whether the loop must drop an append. taken is the size of the entries that raft has received since
-// its last tasks. If both stages are idle, no append is dropped: only further entries may commit the unapplied ones.
+// its last tasks. While the apply stage is idle, the written entries do not count: only further entries may commit them.
 func (r *Core) overloaded(taken int64) bool {
-	unwritten := r.c.Node.UnwrittenBytes() + taken
-	return (unwritten > 0 || r.gap.Load() > 0) && unwritten+r.c.Node.UnappliedBytes() > r.mostUnapplied()
+	waiting := r.c.Node.UnwrittenBytes() + taken
+	if r.gap.Load() > 0 {
+		waiting += r.c.Node.UnappliedBytes()
+	}
+	return waiting > r.mostUnapplied()
 }
 
 // mostQueued returns the bytes of messages in the inbox above which m is dropped. It may be called on any goroutine.

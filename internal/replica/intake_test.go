@@ -54,9 +54,10 @@ func TestFollower_LimitsUnwrittenEntries(t *testing.T) {
 			require.Equal(t, 3, f.synced().Len)
 			require.Zero(t, f.core.c.Node.UnwrittenBytes())
 
-			f.receive(appendOf(4, entryBytes))
+			require.NoError(t, f.core.Receive(appendOf(4, entryBytes)))
+			f.receive(appendOf(5, entryBytes))
 			f.runStages()
-			require.Equal(t, 4, f.synced().Len, "the uncommitted entries exceed the limit, but the stages are idle")
+			require.Equal(t, 5, f.synced().Len, "the uncommitted entries exceed the limit, but the apply stage is idle")
 		})
 	}
 }

@@ -58,7 +58,8 @@ func (r *Core) trim() {
 	} else {
 		r.copy.catchingUp = nil
 		if r.firstNeeded != 0 {
-			upTo = min(old, max(r.firstNeeded-1, r.excess(followerBytes)))
+			// These entries are kept for other members, or for this member before the leader knows that it has them.
+			upTo = min(old, max(r.firstNeeded-1, r.excess(min(followerBytes, r.mostUnapplied()))))
 		}
 	}
 	// Compact copies the list of the remaining entries. While a follower makes that list long, it is cut in large steps.

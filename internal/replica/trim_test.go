@@ -124,11 +124,25 @@ func TestTrim_KeepsLessWhileMemoryIsShort(t *testing.T) {
 
 func TestFollower_TrimsBetweenTicks(t *testing.T) {
 	const entryBytes = 1 << 20
-	f := newStepped(t)
-	for index := range uint64(3 * KeptBytes / entryBytes) {
-		f.commit(index+1, entryBytes)
-		f.runStages()
-		require.LessOrEqual(t, f.core.c.Node.LogBytes(), int64(KeptBytes+untrimmedBytes+2*entryBytes))
+	for name, c := range map[string]struct {
+		firstNeeded uint64
+		free, kept  int64
+	}{
+		"no member lags":                     {0, 1 << 30, KeptBytes},
+		"a member lags":                      {1, 1 << 30, followerBytes},
+		"a member lags, and 128 MiB is free": {1, 128 << 20, 32 << 20},
+		"a member lags, and nothing is free": {1, 0, KeptBytes},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newStepped(t)
+			f.core.c.FreeMemory = func() int64 { return c.free }
+			f.receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Index: &c.firstNeeded})
+			for index := range uint64(c.kept/entryBytes + 16) {
+				f.commit(index+1, entryBytes)
+				f.runStages()
+				require.LessOrEqual(t, f.core.c.Node.LogBytes(), c.kept+c.kept/trimSteps+untrimmedBytes+2*entryBytes)
+			}
+			require.Greater(t, f.core.c.Node.LogBytes(), c.kept-2*entryBytes)
+		})
 	}
-	require.Greater(t, f.core.c.Node.LogBytes(), int64(KeptBytes-2*entryBytes))
 }
