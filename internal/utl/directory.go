@@ -20,14 +20,16 @@ func content(dir string) ([]fs.DirEntry, error) {
 	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() == lostAndFound }), err
 }
 
-// clean deletes the files of a failed command from a directory that had no content before.
-func clean(dir string) error {
+// clean deletes the files of a failed command from a directory that had no content before. The names in keep stay.
+func clean(dir string, keep ...string) error {
 	if dir == "" {
 		return nil
 	}
 	entries, err := content(dir)
 	for _, e := range entries {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+		if !slices.Contains(keep, e.Name()) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
 	}
 	return err
 }

@@ -196,12 +196,12 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 	case !empty && err == nil:
 		return fmt.Errorf("--data-dir %q is not empty any more: another process has made data there", r.dataDir)
 	case empty && err != nil:
-		err = errors.Join(err, clean(r.dataDir), clean(r.walDir))
-	case begun && err != nil:
-		err = errors.Join(err, clean(r.dataDir)) // no store was opened, so no log was written
+		err = errors.Join(err, clean(r.walDir))
+	case begun && err != nil: // no store was opened, so no log was written
 	default:
 		return err
 	}
+	err = errors.Join(err, clean(r.dataDir, archive.RepairFile)) // that file belongs to a member that may be moved back
 	for _, dir := range made {
 		_ = os.Remove(dir) // it may be gone, or have files of another process
 	}

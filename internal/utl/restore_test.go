@@ -110,6 +110,12 @@ func TestRestore_CanBeRepeatedAfterAWrongLogDirectory(t *testing.T) {
 	require.NoError(t, os.Symlink(volume, log))
 	run(t, exitError, "snapshot", "restore", file, "--data-dir", dir, "--wal-dir", log)
 	require.NoDirExists(t, dir)
+
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	require.NoError(t, archive.NoteRepair(vfs.Default, dir))
+	run(t, exitError, "snapshot", "restore", file, "--data-dir", dir, "--wal-dir", log)
+	require.FileExists(t, filepath.Join(dir, archive.RepairFile))
+
 	require.NoError(t, os.Mkdir(volume, 0o700))
 	run(t, 0, "snapshot", "restore", file, "--data-dir", dir, "--wal-dir", log)
 }
