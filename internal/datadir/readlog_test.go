@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/internal/member"
 	"etcd.alt/internal/wal"
 )
 
@@ -35,4 +36,41 @@ func TestReadLog_WithoutAWritableLockFile(t *testing.T) {
 	err := ReadLog(unlockable{vfs.Default, syscall.EACCES}, dir, "", count)
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.NotErrorIs(t, err, ErrInUse)
+}
+
+// idOfLog returns the ID of the member in the log that ReadLog finds.
+func idOfLog(dir, log string) (id uint64, err error) {
+	err = ReadLog(vfs.Default, dir, log, func(c *wal.Content) error { id = c.MemberID; return nil })
+	return id, err
+}
+
+func TestReadLog_DoesNotFollowARelativeWALDir(t *testing.T) {
+	var dirs [2]string
+	for i := range dirs {
+		dirs[i] = t.TempDir()
+		t.Chdir(dirs[i])
+		o, id := onDisk("data"), uint64(i+1)
+		o.Log, o.Begin = "journal", NewCluster(id, []member.Member{{ID: id, Name: "m", PeerURLs: []string{"http://127.0.0.1:1"}}})
+		openAndClose(t, o)
+	}
+	first := filepath.Join(dirs[0], "data")
+	_, err := idOfLog(first, "") // "journal" is now the log of the second member
+	require.ErrorContains(t, err, "lay in journal, relative to the working directory of the member: set --wal-dir")
+	id, err := idOfLog(first, filepath.Join(dirs[0], "journal"))
+	require.NoError(t, err)
+	require.EqualValues(t, 1, id)
+}
+
+func TestReadLog_NamesAWALDirThatIsGone(t *testing.T) {
+	o := onDisk(t.TempDir())
+	o.Log = filepath.Join(t.TempDir(), "journal")
+	openAndClose(t, o)
+	id, err := idOfLog(o.Path, "")
+	require.NoError(t, err)
+	require.EqualValues(t, 1, id)
+
+	require.NoError(t, os.Rename(o.Log, o.Log+".moved"))
+	_, err = idOfLog(o.Path, "")
+	require.ErrorIs(t, err, wal.ErrNoLog)
+	require.ErrorContains(t, err, o.Log)
 }

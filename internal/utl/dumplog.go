@@ -25,7 +25,7 @@ func (t *tool) dumpLogCommand() *cobra.Command {
 With --upstream-wal, write the entries as a log of upstream's etcd instead. Tools for such logs read it. The
 files have the hashes of passwords, as the log of the member does.`,
 	}
-	log := cmd.Flags().String("wal-dir", "", "directory of the log (default: where it was at the last start)")
+	log := cmd.Flags().String("wal-dir", "", "directory of the log (default: where it was at the last start, unless that path was relative)")
 	out := cmd.Flags().String("upstream-wal", "", "directory to make, with the entries as a log of upstream's etcd")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
