@@ -95,9 +95,8 @@ func (m *Member) serveMetrics() error {
 	}
 	served := web.Options{Metrics: m.counts.Handler(), Counts: m.counts, Unhealthy: m.unhealthy()}
 	unused := &unusedConns{conns: map[net.Conn]bool{}}
-	m.metrics = &http.Server{
-		Handler: web.Metrics(&m.health, served), ReadHeaderTimeout: drainTimeout, IdleTimeout: web.MetricsIdleTimeout, ErrorLog: quiet, ConnState: unused.note,
-	}
+	m.metrics = web.MetricsServer(web.Metrics(&m.health, served), quiet)
+	m.metrics.ConnState = unused.note
 	m.metrics.RegisterOnShutdown(unused.close)
 	for _, l := range m.listeners.metrics {
 		m.background.Go(func() {

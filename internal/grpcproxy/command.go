@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"net"
-	"net/http"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -248,7 +247,7 @@ func (s *settings) serve(ctx context.Context, p *Proxy, roster *Roster, cluster 
 			l.Close()
 			return err
 		}
-		metrics := &http.Server{Handler: p.Web(s.pprof), ReadHeaderTimeout: webTimeout, IdleTimeout: web.MetricsIdleTimeout, ErrorLog: zap.NewStdLog(zap.NewNop())}
+		metrics := web.MetricsServer(p.Web(s.pprof), zap.NewStdLog(zap.NewNop()))
 		defer metrics.Close()
 		tasks.Go(func() { failed <- metrics.Serve(m) })
 	}

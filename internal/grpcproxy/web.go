@@ -22,8 +22,7 @@ import (
 	"etcd.alt/internal/web"
 )
 
-// webTimeout limits a call to a member for an HTTP request. On --metrics-addr it also limits the TLS handshake and
-// the time to read a request's headers.
+// webTimeout limits a call to a member for an HTTP request. On --metrics-addr it also limits the TLS handshake.
 const webTimeout = 5 * time.Second
 
 // Web returns the handler of health, metrics, the version and, if profiles is set, the profiles of the process.

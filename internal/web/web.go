@@ -103,10 +103,6 @@ func Client(m Member, o Options) http.Handler {
 // calls the methods of that server. It refuses cross-origin requests.
 func Gateway(maxRequest int) http.Handler { return crossOrigin(nil, newGateway(maxRequest)) }
 
-// MetricsIdleTimeout is how long a metrics port keeps an idle connection. Without it, a monitor that leaks its
-// connections would reach the limit of the port, and the health probes would be refused.
-const MetricsIdleTimeout = 2 * time.Minute
-
 // Metrics returns the handler for metrics ports.
 func Metrics(m Member, o Options) http.Handler {
 	mux := http.NewServeMux()
