@@ -132,3 +132,51 @@ func TestToken_InvalidOnesCauseALogin(t *testing.T) {
 	last := next(t, watch)
 	require.ErrorIs(t, last.Err(), errs.PermissionDenied)
 }
+
+// The member checks the token of a stream for each new watch. If the client then resumed the open watches on
+// another stream, the quiet ones would find their revision compacted.
+func TestWatch_AQuietOneSurvivesANewOneWithAnotherToken(t *testing.T) {
+	c, ctx := open(t)
+	_, err := c.UserAdd(ctx, "root", "r")
+	require.NoError(t, err)
+	_, err = c.RoleAdd(ctx, "root")
+	require.NoError(t, err)
+	_, err = c.UserGrantRole(ctx, "root", "root")
+	require.NoError(t, err)
+	_, err = c.AuthEnable(ctx)
+	require.NoError(t, err)
+	root := as(ctx, t, c, "root", "r")
+
+	var watches []client.WatchChan
+	for range 3 {
+		added := len(watches)
+		for range 5 { // some of them wait behind the refused one
+			watches = append(watches, root.Watch(ctx, "quiet", client.WithCreatedNotify()))
+		}
+		root.RequestProgress()
+		for _, w := range watches[added:] {
+			require.True(t, next(t, w).Created)
+		}
+		for _, w := range watches {
+			res := next(t, w)
+			require.NoError(t, res.Err())
+			require.True(t, res.IsProgressNotify())
+		}
+		var put *client.PutResponse
+		for range 3 {
+			put, err = root.Put(ctx, "busy", "")
+			require.NoError(t, err)
+		}
+		_, err = root.Compact(ctx, put.Header.Revision)
+		require.NoError(t, err)
+		_, err = root.UserChangePassword(ctx, "root", "r") // ends the token
+		require.NoError(t, err)
+	}
+	_, err = root.Put(ctx, "quiet", "v")
+	require.NoError(t, err)
+	for _, w := range watches {
+		res := next(t, w)
+		require.NoError(t, res.Err())
+		require.Len(t, res.Events, 1)
+	}
+}

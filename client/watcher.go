@@ -46,9 +46,11 @@ func (c *Client) watch(ctx context.Context, r *etcdserverpb.WatchCreateRequest, 
 	w := &watcher{c: c, ctx: ctx, request: c.enter(r).(*etcdserverpb.WatchCreateRequest), notify: notify, out: make(chan WatchResponse, 1), next: r.StartRevision}
 	c.watches.mu.Lock()
 	defer c.watches.mu.Unlock()
-	if !c.watches.addLocked(w) {
+	s := c.watches.streamForLocked(w)
+	if s == nil {
 		return refusedWatch(ErrClosed)
 	}
+	s.addLocked(w)
 	w.forget = context.AfterFunc(ctx, w.cancel)
 	return w.out
 }

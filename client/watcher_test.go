@@ -32,7 +32,7 @@ func TestWatcher_ResumedWatchesShareALimit(t *testing.T) {
 			w := &watcher{c: c, ctx: ctx, out: make(chan WatchResponse, 1), forget: func() bool { return true }}
 			c.watches.mu.Lock()
 			defer c.watches.mu.Unlock()
-			require.True(t, c.watches.addLocked(w))
+			c.watches.streamForLocked(w).addLocked(w)
 			return w
 		}
 		read := func(w *watcher, n int) {

@@ -39,28 +39,26 @@ func streamKey(md metadata.MD) string {
 	return fmt.Sprintf("%q", map[string][]string(md)) // metadata.MD itself is printed without its values
 }
 
-// addLocked adds a watch to a stream that has room. It reports false if the client was closed.
-func (ws *watches) addLocked(w *watcher) bool {
+// streamForLocked returns a stream that has room for w, or nil if the client was closed. The caller must add w to it.
+func (ws *watches) streamForLocked(w *watcher) *watchStream {
 	md, _ := metadata.FromOutgoingContext(w.ctx)
 	key := streamKey(md)
 	for _, s := range slices.Backward(ws.mu.streams[key]) {
-		if len(s.watchers) < maxWatchers {
-			s.addLocked(w)
-			return true
+		if len(s.watchers) < maxWatchers && !s.retired {
+			return s
 		}
 	}
 	s := &watchStream{c: w.c, key: key, watchers: map[*watcher]struct{}{}, byID: map[int64]*watcher{}, wake: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancel(metadata.NewOutgoingContext(withOwnTurn(context.Background()), md))
 	if !w.c.tasks.Go(s.routineWatch) {
 		s.cancel()
-		return false
+		return nil
 	}
 	if ws.mu.streams == nil {
 		ws.mu.streams = map[string][]*watchStream{}
 	}
 	ws.mu.streams[key] = append(ws.mu.streams[key], s)
-	s.addLocked(w)
-	return true
+	return s
 }
 
 func (ws *watches) requestProgress() {
@@ -103,6 +101,7 @@ type watchStream struct {
 	progress bool               // a progress request is to be sent once all watches are open
 	asked    bool               // a progress request was sent and is unanswered
 	taken    bool               // the present gRPC stream has created a watch, so its token is valid
+	retired  bool               // the member refuses the token of the present gRPC stream for further watches
 	moved    bool               // the present gRPC stream has advanced a watch or reported progress
 }
 
@@ -262,9 +261,6 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 		if res, err = receive[etcdserverpb.WatchResponse](ctx, stream); err == nil {
 			err = s.take(res)
 		}
-		if refused, ok := err.(*refusedCreate); ok {
-			err = s.renewOrEnd(refused)
-		}
 	}
 	cancel()
 	sender.Wait()
@@ -283,7 +279,7 @@ func (s *watchStream) follow(token string, leaderless bool) (taken, moved bool, 
 func (s *watchStream) begin(token string) {
 	s.c.watches.mu.Lock()
 	defer s.c.watches.mu.Unlock()
-	s.token = token
+	s.token, s.retired = token, false
 	s.creates, s.creating, s.cancels, s.asked, s.taken, s.moved = nil, nil, nil, false, false, false
 	clear(s.byID)
 	for w := range s.watchers {
@@ -331,7 +327,7 @@ func (s *watchStream) request() *etcdserverpb.WatchRequest {
 	for s.creating == nil && len(s.creates) > 0 {
 		w := s.creates[0]
 		s.creates = s.creates[1:]
-		if w.stream != s || w.open || w.lagging {
+		if !s.awaitsCreation(w) {
 			continue
 		}
 		s.creating, w.stale = w, s.asked
@@ -345,6 +341,9 @@ func (s *watchStream) request() *etcdserverpb.WatchRequest {
 	}
 	return nil
 }
+
+// awaitsCreation reports whether a watch in s.creates still needs its create request. The caller holds watches.mu.
+func (s *watchStream) awaitsCreation(w *watcher) bool { return w.stream == s && !w.open && !w.lagging }
 
 // progressOfAll is the watch ID in the answer to a progress request.
 const progressOfAll = -1
@@ -388,29 +387,32 @@ func (s *watchStream) take(res *etcdserverpb.WatchResponse) error {
 	err := w.takeLocked(res)
 	s.moved = s.moved || w.next != before
 	if err != nil && res.Created && len(s.byID) > 0 {
-		return &refusedCreate{err, w}
+		return s.retireLocked(w, err)
 	}
 	return err
 }
 
-// refusedCreate is the error of a new watch for which the member has refused the token, on a stream with open watches.
-type refusedCreate struct {
-	error
-	watch *watcher
-}
-
-// renewOrEnd returns the error of the refusal if the gRPC stream should be reopened with a new token. If there can be none, it ends only the
-// refused watch and returns nil. The open watches need no valid token until their stream breaks.
-func (s *watchStream) renewOrEnd(refused *refusedCreate) error {
-	err := refused.error
-	if s.c.auth.renewable() {
-		// A token that is newer than that of the stream may have ended, too.
-		if err = s.c.logIn(s.ctx, s.c.auth.current()); err == nil || s.mayContinue(err) {
-			return refused.error
-		}
+// retireLocked is called when the member has refused the token for a new watch, on a stream with open watches. These need no valid
+// token until their stream breaks, and must stay on it: the revision at which a quiet watch would resume may be compacted.
+// So only the watches that are still to be created move to another stream, which logs in if necessary.
+func (s *watchStream) retireLocked(refused *watcher, refusal error) error {
+	if !s.c.auth.renewable() {
+		refused.endLocked(lastResponse(refusal))
+		return nil
 	}
-	s.c.watches.mu.Lock()
-	defer s.c.watches.mu.Unlock()
-	refused.watch.endLocked(lastResponse(err))
+	waiting := slices.Insert(s.creates, 0, refused)
+	s.retired, s.creates = true, nil
+	for _, w := range waiting {
+		if !s.awaitsCreation(w) {
+			continue
+		}
+		to := s.c.watches.streamForLocked(w)
+		if to == nil {
+			return ErrClosed
+		}
+		s.removeLocked(w)
+		to.addLocked(w)
+		to.progress = to.progress || s.progress
+	}
 	return nil
 }
