@@ -76,6 +76,46 @@ func TestWrite_DeletesOldFilesAfterAStartOnAFullDisk(t *testing.T) {
 	h.requireRevision(fs, h.machine.View().Keys.Revision)
 }
 
+// A member was killed while it wrote a base, and no file is old enough to be deleted.
+func TestWrite_DeletesAnIncompleteBaseAfterAStartOnAFullDisk(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	o := h.options(fs)
+	w := NewWriter(o, h.log, 1)
+	require.NoError(t, w.Write())
+	h.base(fs)
+	w.Close()
+	require.NoError(t, fs.WriteFile(fs.PathJoin(o.Dir, baseName(1, 1, o.Now())+partSuffix), make([]byte, 1<<20)))
+	fs.SetCapacity(fs.Used())
+	h.put(make([]byte, 1000))
+	o.Owner.ID = "second"
+	require.NoError(t, NewWriter(o, h.log, uint64(len(h.log))).Write())
+	h.requireRevision(fs, h.machine.View().Keys.Revision)
+}
+
+// After a failed write, only the entries that it has not written count against maxWaiting.
+func TestWrite_FreesTheRoomOfWrittenEntriesAfterAnError(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	w := NewWriter(h.options(fs), h.log, 1)
+	require.NoError(t, w.Write())
+	h.base(fs)
+	take := func(mebibytes int) {
+		for range mebibytes {
+			w.Take(h.put(make([]byte, 1<<20)))
+		}
+	}
+	take(50)
+	fs.SetCapacity(fs.Used())
+	require.ErrorIs(t, w.Write(), syscall.ENOSPC)
+	fs.SetCapacity(fs.Used() + 30<<20)
+	require.ErrorIs(t, w.Write(), syscall.ENOSPC)
+	require.Greater(t, w.Last(), uint64(20))
+	require.Equal(t, w.Last(), w.Retained())
+	take(20)
+	fs.SetCapacity(0)
+	require.NoError(t, w.Write())
+	h.requireRevision(fs, h.machine.View().Keys.Revision)
+}
+
 func TestWrite_DeletesOldFilesAfterAStartWithAFullQuota(t *testing.T) {
 	h, fs, o, w := fullDisk(t)
 	w.Close()

@@ -82,7 +82,7 @@ type ownership struct {
 	dir  string
 	self Owner
 	now  func() time.Time
-	// makeRoom deletes old files of the folder. It is called when the disk is full.
+	// makeRoom deletes old and incomplete files of the folder. take calls it when the disk is full.
 	makeRoom func()
 
 	mu struct {

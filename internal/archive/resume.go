@@ -170,18 +170,26 @@ type inspected struct {
 	damaged bool
 }
 
-// inspect reads the end of the archive, and deletes files that are not complete.
-func (w *Writer) inspect() (*inspected, error) {
+// removeIncomplete deletes the files that an earlier owner of the folder has not completed.
+func (w *Writer) removeIncomplete() error {
 	names, err := w.o.FS.List(w.o.Dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, name := range names {
 		if strings.HasSuffix(name, partSuffix) {
 			if err := w.o.FS.Remove(w.o.FS.PathJoin(w.o.Dir, name)); err != nil {
-				return nil, err
+				return err
 			}
 		}
+	}
+	return nil
+}
+
+// inspect reads the end of the archive, and deletes files that are not complete.
+func (w *Writer) inspect() (*inspected, error) {
+	if err := w.removeIncomplete(); err != nil {
+		return nil, err
 	}
 	bases, segments, err := list(w.o.FS, w.o.Dir)
 	if err != nil {

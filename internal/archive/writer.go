@@ -120,7 +120,10 @@ func NewWriter(o Options, log []*raftpb.Entry, applied uint64) *Writer {
 		o.Owner = NewOwner()
 	}
 	w := &Writer{o: o, owner: ownership{fs: o.FS, dir: o.Dir, self: o.Owner, now: o.Now}, log: newChecksums(log), applied: applied}
-	w.owner.makeRoom = w.makeRoom
+	w.owner.makeRoom = func() {
+		_ = w.removeIncomplete() // the caller returns the error of its write
+		w.makeRoom()
+	}
 	w.installed.Store(applied)
 	if len(log) > 0 {
 		w.lateTo = log[len(log)-1].GetIndex()
@@ -135,7 +138,7 @@ func NewWriter(o Options, log []*raftpb.Entry, applied uint64) *Writer {
 
 // size returns the bytes that entries count against maxWaiting. The entries of the log at startup do not count,
 // because the member has read them into memory anyway.
-func (w *Writer) size(entries []*raftpb.Entry) (bytes int) {
+func (w *Writer) size(entries ...*raftpb.Entry) (bytes int) {
 	for _, e := range entries {
 		if e.GetIndex() > w.lateTo {
 			bytes += entryBytes + len(e.GetData())
@@ -166,7 +169,7 @@ func (w *Writer) wait(entries []*raftpb.Entry, bytes int) {
 // Take queues applied entries for Write. It never blocks. If more than maxWaiting bytes would wait,
 // it drops the waiting entries, and the archive continues with a new base.
 func (w *Writer) Take(entries []*raftpb.Entry) {
-	bytes := w.size(entries)
+	bytes := w.size(entries...)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.bytes+bytes > maxWaiting {
@@ -192,7 +195,7 @@ func (w *Writer) Retained() uint64 {
 	return w.mu.oldest - 1
 }
 
-// Write appends the waiting entries to the archive, durably. After an error the entries are queued
+// Write appends the waiting entries to the archive, durably. After an error the unwritten entries are queued
 // again, unless the queue would then exceed maxWaiting.
 func (w *Writer) Write() error {
 	now := w.o.Now()
@@ -230,6 +233,10 @@ func (w *Writer) appendWaiting() error {
 	w.mu.waiting, w.mu.bytes = nil, 0
 	w.mu.Unlock()
 	err := w.append(records)
+	for ; err != nil && len(records) > 0 && oldest(records) < w.next; records = records[1:] { // these were written
+		bytes -= w.size(records[0].entry)
+		records[0] = record{}
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil && w.mu.bytes+bytes <= maxWaiting {
