@@ -92,6 +92,28 @@ func (p *part) needed() int64 { return min(max(p.live.Load(), 0), p.end-headerBy
 // replacement is worth it. The callback needed must call fn with the revision of each record with from ≤ main < to that
 // is still needed, in ascending order. The callback rest, if set, is called regularly, and may block.
 func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error, rest func()) (bool, error) {
+	return l.RewriteAround(Gap{}, needed, rest)
+}
+
+// Gap has the main revisions with From ≤ main < To. The zero Gap is empty.
+type Gap struct{ From, To int64 }
+
+// sides returns the segments that end before g, and those that begin after it.
+func (g Gap) sides(parts []part) (before, after []part) {
+	n := 0
+	for n < len(parts) && parts[n].to != 0 && parts[n].to <= g.From {
+		n++
+	}
+	m := n
+	for m < len(parts) && parts[m].from < g.To {
+		m++
+	}
+	return parts[:n], parts[m:]
+}
+
+// RewriteAround is like Rewrite, for a log that lacks needed records within gap until Adopt has added them. No replacement covers a
+// revision of the gap.
+func (l *Log) RewriteAround(gap Gap, needed func(from, to int64, fn func(Revision) error) error, rest func()) (bool, error) {
 	if !l.counted.Load() {
 		return false, nil
 	}
@@ -104,7 +126,13 @@ func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error
 		if urgent && l.pinned() {
 			room = 0
 		}
-		return sparsest(parts, l.o.Files, l.full(parts), room, urgent)
+		before, after := gap.sides(parts)
+		if w, ok := sparsest(before, l.o.Files, l.full(parts), room, urgent); ok {
+			return w, true
+		}
+		w, ok := sparsest(after, l.o.Files, l.full(parts), room, urgent)
+		w.first += len(parts) - len(after)
+		return w, ok
 	})
 }
 

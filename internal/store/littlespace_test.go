@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
@@ -41,6 +42,50 @@ func TestFormat2_MoveDoesNotFillTheDisk(t *testing.T) {
 	require.NoError(t, s.tidy())
 	require.False(t, s.inEngine.Load())
 	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
+}
+
+// The records of format 2 are compressed, so their move can use up the disk. An operator then deletes keys.
+func TestFormat2_GarbageIsFreedWhileTheMoveWaits(t *testing.T) {
+	fs := disk.New()
+	o := Options{FS: fs, Dir: testDir, SegmentBytes: 1_000_000, DisableAutomaticCompactions: true, InEngine: true}
+	s, err := Open(o)
+	require.NoError(t, err)
+	noisy(t, s, 60)
+	require.NoError(t, s.Close())
+	o.InEngine = false
+	s, err = Open(o)
+	require.NoError(t, err)
+	for range 2 {
+		_, err = s.adopt(nil) // ten records
+		require.NoError(t, err)
+	}
+	for main := int64(61); main <= 80; main++ {
+		put(t, s, main, string(make([]byte, 100_000)))
+	}
+	require.NoError(t, errors.Join(s.Flush(), s.records.Seal()))
+	b := s.NewBatch()
+	for main := int64(1); main < 20; main++ { // one record stays on each side of those in the engine
+		b.DeleteRecord(Revision{Main: main}, false, 100_000)
+		b.DeleteRecord(Revision{Main: 81 - main}, false, 100_000)
+	}
+	require.NoError(t, errors.Join(b.Commit(), s.Flush()))
+	want := scan(t, s.Records(Revision{}, Revision{}))
+	require.Len(t, want, 42)
+	s.records.Counted() // unlike s.Counted, it starts no work in the background
+
+	fs.SetCapacity(fs.Used() + 500_000)
+	require.ErrorContains(t, s.tidy(), "too little free space")
+	require.Less(t, s.records.Bytes(), int64(300_000))
+	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
+
+	fs.SetCapacity(0)
+	require.NoError(t, s.Close())
+	s, err = Open(o)
+	require.NoError(t, err)
+	require.NoError(t, s.tidy())
+	require.False(t, s.inEngine.Load())
+	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
+	require.NoError(t, s.Close())
 }
 
 // On a small disk, all records may be in the segment that is being written.

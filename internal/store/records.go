@@ -245,16 +245,25 @@ func (s *Store) neededRecords(from, to int64, fn func(Revision) error) error {
 // tidy frees the space of deleted records, and moves records of format 2 into segments.
 func (s *Store) tidy() error {
 	rest := s.opts.Pace()
-	if err := s.adoptAll(context.Background(), rest); err != nil {
-		return err
+	var gap segment.Gap
+	unmoved := s.adoptAll(context.Background(), rest)
+	if errors.Is(unmoved, segment.ErrNotReplaced) { // the garbage in segments may hold the room that the move needs
+		c := s.cursor([]byte{recordPrefix}, []byte{recordEnd}, false)
+		first, last, _, err := c.ends()
+		if err = errors.Join(err, c.Close()); err != nil {
+			return err
+		}
+		gap = segment.Gap{From: first.Main, To: last.Main + 1}
+	} else if unmoved != nil {
+		return unmoved
 	}
 	for {
-		more, err := s.records.Rewrite(s.neededRecords, rest)
+		more, err := s.records.RewriteAround(gap, s.neededRecords, rest)
 		if err != nil {
 			return s.reader.cause(err)
 		}
 		if !more || s.alive() != nil {
-			return nil
+			return unmoved
 		}
 	}
 }
