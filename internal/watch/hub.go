@@ -220,8 +220,9 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 				h.offered = 0
 			}
 			if !s.closed && (s.starvingLocked() || !h.deliverLocked(s, to)) {
-				s.lagLocked()
+				s.lagUnservedLocked(to)
 			}
+			clear(s.touched)
 		}
 	} else {
 		h.deferLocked(changes, 0)
@@ -417,7 +418,6 @@ func (h *Hub) deliverLocked(s *Stream, to int64) bool {
 	if h.out = out; cap(out) > keepArena {
 		h.out = nil
 	}
-	clear(s.touched)
 	return ok
 }
 

@@ -115,6 +115,36 @@ func TestStep_OnlyTheWatcherOfALargeValueLags(t *testing.T) {
 	require.Equal(t, []string{"-1@2"}, hear(s))
 }
 
+func TestStep_AQuietWatcherOnAFullStreamSurvivesACompaction(t *testing.T) {
+	r := newRig(t)
+	r.hub.chunk = 1 // each response is offered alone
+	s, stream := r.client(1)
+	for _, k := range []string{"served", "busy", "quiet"} {
+		stream.Create(key(k))
+	}
+	hear(s)
+	r.update.Put([]byte("busy"), []byte("1"), 0)
+	r.put("served", "1") // 2
+	r.commit()
+	r.hub.Step()
+	for range 3 {
+		r.put("busy", "2")
+	}
+	r.compact(5)
+	r.hub.Step()
+	require.Equal(t, 1, r.hub.Stats().Slow)
+	require.Equal(t, []string{"0@2 served=1@2"}, hear(s))
+	r.settle()
+	require.EqualValues(t, 5, s.read().CompactRevision)
+
+	s.budget = 1000
+	r.update.Put([]byte("served"), []byte("3"), 0)
+	r.put("quiet", "3")
+	r.commit()
+	r.hub.Step()
+	require.ElementsMatch(t, []string{"0@6 served=3@6", "2@6 quiet=3@6"}, hear(s))
+}
+
 func TestStep_OnlyTheWatchersOfALargeBatchLag(t *testing.T) {
 	r := newRig(t)
 	r.hub.matches = 1

@@ -336,6 +336,17 @@ func (s *Stream) lagLocked() {
 	s.scheduleLocked()
 }
 
+// lagUnservedLocked makes those watchers lag that have not got their events of the batch, which ends at revision to. The others
+// stay live, so that a compaction does not cancel a quiet watcher beside a busy one.
+func (s *Stream) lagUnservedLocked(to int64) {
+	for _, w := range s.touched {
+		if w.next <= to {
+			s.dropBackLocked(w)
+		}
+	}
+	s.scheduleLocked()
+}
+
 // dropBackLocked makes a watcher lag, if it is live. The caller must schedule the stream.
 func (s *Stream) dropBackLocked(w *watcher) {
 	if w.live && !w.dead && !s.closed {
