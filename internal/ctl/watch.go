@@ -41,6 +41,8 @@ type watchRequest struct {
 	key     string
 	options []client.OpOption
 	command []string // run for each event, if not empty
+	// hideProgress is set if the user has not asked for the progress responses.
+	hideProgress bool
 }
 
 // Environment variables that name the watched keys in place of arguments.
@@ -121,6 +123,9 @@ of arguments.`,
 		if err != nil {
 			return err
 		}
+		if !flags.progress { // without progress responses, the watch of a quiet key would resume at a compacted revision
+			request.options, request.hideProgress = append(request.options, client.WithProgressNotify()), true
+		}
 		c, err := t.reach(cmd.Context())
 		if err != nil {
 			return endedBy(cmd.Context(), err)
@@ -154,6 +159,9 @@ func (w *watching) begin(ctx context.Context, r watchRequest) (follow func() err
 	return func() error {
 		defer cancel()
 		for res := range told {
+			if r.hideProgress && res.IsProgressNotify() {
+				continue
+			}
 			if err := w.show(&res); err != nil {
 				return err
 			}

@@ -4,11 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 )
 
@@ -90,6 +93,34 @@ func TestWatch_PrintsProgressAndEnd(t *testing.T) {
 	require.NoError(t, w.show(&client.WatchResponse{Header: header(105)}))
 	require.Equal(t, "progress notify: 105\n"+`{"Header":{`+ids+`,"revision":105,"raft_term":2},"Events":[],"CompactRevision":0,"Canceled":false,"Created":false,"CancelReason":""}`+"\n", out.String())
 	require.Empty(t, bad.String())
+}
+
+func TestWatch_OfAQuietKeyResumesAfterHiddenProgress(t *testing.T) {
+	quiet := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		var request etcdserverpb.WatchRequest
+		if err := stream.RecvMsg(&request); err != nil {
+			return err
+		}
+		create := request.GetCreateRequest()
+		answers := []*etcdserverpb.WatchResponse{{Header: header(10), Created: true}}
+		if from := create.GetStartRevision(); from > 0 {
+			answers = append(answers, &etcdserverpb.WatchResponse{Canceled: true, CancelReason: fmt.Sprint("resumed at ", from)})
+		} else if create.GetProgressNotify() {
+			answers = append(answers, &etcdserverpb.WatchResponse{Header: header(900)})
+		}
+		for _, answer := range answers {
+			if err := stream.SendMsg(answer); err != nil {
+				return err
+			}
+		}
+		return nil // the client opens another stream
+	}))
+	l := listen(t)
+	go quiet.Serve(l)
+	defer quiet.Stop()
+	stdout, stderr := etcdctl(t, exitInterrupted, "--endpoints", l.Addr().String(), "watch", "k")
+	require.Empty(t, stdout)
+	require.Contains(t, stderr, "resumed at 901")
 }
 
 // A watch that was never created ends like one that the server has cancelled.
