@@ -1,10 +1,10 @@
 package audit
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -19,6 +19,8 @@ const (
 	// flushEvery is the interval at which buffered records are written, and at which the log checks
 	// that the path still refers to the open file. It is also the timeout of a write to a pipe.
 	flushEvery = time.Second
+	// flushBytes is the size at which buffered records are written at once.
+	flushBytes = 64 << 10
 )
 
 // Log is a file of records. Any goroutine may call Note.
@@ -33,9 +35,8 @@ type Log struct {
 
 	// The writing goroutine owns the fields from here on.
 	file    *os.File
-	out     *bufio.Writer
-	line    []byte
-	lines   uint64 // an upper bound of the lines buffered in out
+	out     []byte // the lines that wait for flush
+	lines   uint64 // their number
 	failing bool
 	told    uint64 // the value of dropped when it was last logged
 }
@@ -64,7 +65,7 @@ func (l *Log) open() error {
 	if err != nil {
 		return err
 	}
-	l.file, l.out = f, bufio.NewWriterSize(timely{f}, 64<<10)
+	l.file = f
 	// If the disk was full, the last line may be incomplete.
 	last := []byte{'\n'}
 	if info, err := f.Stat(); err == nil && !info.Mode().IsRegular() && l.failing {
@@ -76,18 +77,9 @@ func (l *Log) open() error {
 		}
 	}
 	if last[0] != '\n' {
-		_ = l.out.WriteByte('\n') // this only writes to the buffer
+		l.out = slices.Insert(l.out, 0, '\n')
 	}
 	return nil
-}
-
-// timely is a file with a time limit for writes. An open pipe that is not read would otherwise
-// block Close.
-type timely struct{ *os.File }
-
-func (f timely) Write(b []byte) (int, error) {
-	_ = f.SetWriteDeadline(time.Now().Add(flushEvery)) // regular files have no deadlines
-	return f.File.Write(b)
 }
 
 // Note queues a record for writing. It never blocks: if the queue is full, it drops the record. The
@@ -112,8 +104,7 @@ func (l *Log) Close() error {
 	if l.file == nil {
 		return nil
 	}
-	if err := l.out.Flush(); err != nil {
-		l.failed(err)
+	if err := l.flush(); err != nil {
 		return err
 	}
 	err := l.file.Close()
@@ -148,47 +139,39 @@ func (l *Log) write(r *Record) {
 		l.dropped.Add(1)
 		return
 	}
-	l.line = r.appendTo(l.line[:0])
-	if len(l.line) > l.out.Available() {
-		l.flush()
-		if l.file == nil {
-			l.dropped.Add(1)
-			return
-		}
-	}
-	l.lines++
-	if _, err := l.out.Write(l.line); err != nil {
-		l.failed(err)
+	l.out = r.appendTo(l.out)
+	if l.lines++; len(l.out) >= flushBytes {
+		_ = l.flush() // it has logged the error
 	}
 }
 
-// flush writes the buffered lines to the file.
-func (l *Log) flush() {
-	if err := l.out.Flush(); err != nil {
-		l.failed(err)
-		return
-	}
-	l.lines = 0
-}
-
-// tend writes the buffered lines to the file, and opens the path again if the file was moved
-// away by log rotation.
-func (l *Log) tend() {
-	if l.file != nil {
-		l.flush()
-	}
-	if l.file == nil || !l.current() {
-		if l.file != nil {
-			l.file.Close() // it was flushed
-		}
+// flush writes the buffered lines. It first opens the path again after a failure, or if the file was moved away. Log rotation may have
+// compressed and deleted that file already.
+func (l *Log) flush() (err error) {
+	if l.file != nil && !l.current() {
+		l.file.Close()
 		l.file = nil
-		if err := l.open(); err != nil {
-			l.failed(err)
-			return
-		}
 	}
-	l.reportDropped()
-	l.failing = false
+	if l.file == nil {
+		err = l.open()
+	}
+	if err == nil && len(l.out) > 0 {
+		_ = l.file.SetWriteDeadline(time.Now().Add(flushEvery)) // a pipe that is not read would block Close; files have no deadlines
+		_, err = l.file.Write(l.out)
+	}
+	if err != nil {
+		l.failed(err)
+	}
+	l.out, l.lines = l.out[:0], 0
+	return err
+}
+
+// tend writes the buffered lines, and reports the end of a failure.
+func (l *Log) tend() {
+	if l.flush() == nil {
+		l.reportDropped()
+		l.failing = false
+	}
 }
 
 // reportDropped logs the number of records that were dropped since the last report.
@@ -217,7 +200,6 @@ func (l *Log) failed(err error) {
 		l.logger.Error("failed to write the audit log", zap.Error(fmt.Errorf("--audit-log: %w", err)))
 	}
 	l.dropped.Add(l.lines)
-	l.lines = 0
 	if l.file != nil {
 		l.file.Close()
 		l.file = nil

@@ -80,6 +80,21 @@ func TestFile_IsReopenedAfterARotation(t *testing.T) {
 	require.Len(t, lines(t, path), 1)
 }
 
+// Log rotation may compress and delete the file before the next write.
+func TestFile_LosesNoLineToADeletedFile(t *testing.T) {
+	for _, records := range []int{1, 2000} { // the second case fills the buffer
+		path := filepath.Join(t.TempDir(), "audit")
+		l, err := Open(path, nil)
+		require.NoError(t, err)
+		require.NoError(t, os.Remove(path))
+		for range records {
+			l.Note(Record{Revision: 1})
+		}
+		require.NoError(t, l.Close())
+		require.Len(t, lines(t, path), records)
+	}
+}
+
 func TestFullQueueDropsRecords(t *testing.T) {
 	l := &Log{records: make(chan Record, 2)} // with a blocked writer
 	for range 5 {
