@@ -59,6 +59,14 @@ type material struct {
 
 	// The files from which the fields above were made.
 	certFile, keyFile, caFile, crlFile source
+	// refused is the last list that could not be used; nil if there is none.
+	refused *refusedCRL
+}
+
+// refusedCRL has the contents of a CRL file and a CA file that do not fit, and the reason.
+type refusedCRL struct {
+	crl, ca []byte
+	err     error
 }
 
 // source is a file as it was read.
@@ -82,6 +90,7 @@ func (f *Files) load(previous material) (*material, error) {
 	if crlErr == nil && (caErr == nil || trust.crl.covers(m.crl)) {
 		m = trust
 	}
+	m.refused = trust.refused
 	return &m, errors.Join(pairErr, caErr, crlErr)
 }
 
@@ -140,9 +149,9 @@ func (f *Files) loadCA(m *material) error {
 	return nil
 }
 
-// loadCRL reads the revocations into m, and checks them with the authorities of m. After an error, m
-// is unchanged. sameCA means that the revocations in m were checked with these authorities. An unchanged
-// list is then not parsed again: while another file is damaged, each handshake loads all files.
+// loadCRL reads the revocations into m, and checks them with the authorities of m. After an error, only
+// m.refused changes. sameCA means that the revocations in m were checked with these authorities. An unchanged
+// list is then not parsed again, nor is a refused one: while a file is damaged, each handshake loads all files.
 func (f *Files) loadCRL(m *material, sameCA bool) error {
 	if f.CRL == "" {
 		return nil
@@ -155,11 +164,15 @@ func (f *Files) loadCRL(m *material, sameCA bool) error {
 		m.crlFile = file
 		return nil
 	}
+	if r := m.refused; r != nil && bytes.Equal(file.content, r.crl) && bytes.Equal(m.caFile.content, r.ca) {
+		return r.err
+	}
 	crl, err := parseRevocations(file.content, m.authorities)
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", f.CRLName, f.CRL, err)
+		m.refused = &refusedCRL{file.content, m.caFile.content, fmt.Errorf("%s %s: %w", f.CRLName, f.CRL, err)}
+		return m.refused.err
 	}
-	m.crl, m.crlFile = crl, file
+	m.crl, m.crlFile, m.refused = crl, file, nil
 	return nil
 }
 

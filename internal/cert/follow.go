@@ -39,7 +39,8 @@ type follower struct {
 		settled   bool      // a later change will have a later modification time
 		readAt    time.Time // the time of the last reading
 		complaint string
-		warned    expiries // those that were logged in this generation
+		refused   *refusedCRL // of the last reading, which may have left good as it was
+		warned    expiries    // those that were logged in this generation
 	}
 }
 
@@ -145,7 +146,10 @@ func (f *follower) check() {
 	if f.mu.settled && seen.same(&f.mu.seen) && now.Sub(f.mu.readAt) < rereadAfter {
 		return
 	}
-	m, err := f.files.load(*f.mu.good)
+	previous := *f.mu.good
+	previous.refused = f.mu.refused
+	m, err := f.files.load(previous)
+	f.mu.refused = m.refused
 	changed := !seen.same(&f.mu.seen)
 	// After an error the files are read again each time, because a change of permissions may
 	// not change the stamp.

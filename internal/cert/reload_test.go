@@ -238,6 +238,27 @@ func TestReload_ParsesNoUnchangedCRL(t *testing.T) {
 	require.ErrorContains(t, err, "is not signed by that CA", "other authorities check the list again")
 }
 
+func TestReload_ParsesARefusedCRLOnce(t *testing.T) {
+	ca, successor := newAuthority(t, "ca"), newAuthority(t, "ca")
+	files := ca.issue("server")
+	files.CRL = ca.revoke(4711)
+	f, err := follow(files, nil, nil)
+	require.NoError(t, err)
+
+	require.NoError(t, os.WriteFile(files.CRL, contentOf(t, successor.revoke(4712)), 0o600))
+	f.now()
+	first := f.mu.refused
+	require.ErrorContains(t, first.err, "is not signed by that CA")
+	_, generation := f.now()
+	require.Same(t, first, f.mu.refused)
+	require.Zero(t, generation)
+
+	require.NoError(t, os.WriteFile(files.CA, contentOf(t, successor.path("ca")), 0o600))
+	_, generation = f.now()
+	require.Equal(t, 1, generation, "other authorities check the list again")
+	require.Nil(t, f.mu.refused)
+}
+
 // Reproducible builds give all files the same time.
 func TestReload_FindsAChangeWithTheSameTimeAndSize(t *testing.T) {
 	files := newAuthority(t, "ca").issue("server")
