@@ -360,6 +360,9 @@ func (ws *watchStream) create(ctx context.Context, r *etcdserverpb.WatchCreateRe
 		return err
 	})
 	ws.s.access.AuditWatch(ws.rpc, r, cmp.Or(err, refused))
+	if errors.Is(err, errs.TooManyRequests) { // of the barrier; its own code would make clients give up
+		return status.Error(codes.Unavailable, err.Error())
+	}
 	if err = toStatus(err); status.Code(err) == codes.Unavailable {
 		return err
 	}

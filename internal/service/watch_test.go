@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -31,7 +32,12 @@ func TestWatch_AMemberThatCannotCheckATokenEndsTheStream(t *testing.T) {
 	}
 	require.Eventually(t, func() bool { return f.service.c.Machine.View().Auth.Enabled }, time.Minute, 100*time.Microsecond)
 	f.alone.Store(true)
+	require.EqualError(t, f.tickUntil(f.watchWithAToken()), status.Error(errs.Status(errs.Timeout)).Error())
+}
 
+// watchWithAToken asks for a watcher. The channel gets the error of the stream, or nil after a response.
+func (f *forgetful) watchWithAToken() chan error {
+	t := f.t
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "token", "abcdefghijklmnop.99")
 	stream, err := f.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/etcdserverpb.Watch/Watch")
 	require.NoError(t, err)
@@ -39,7 +45,27 @@ func TestWatch_AMemberThatCannotCheckATokenEndsTheStream(t *testing.T) {
 	require.NoError(t, stream.SendMsg(&pb.WatchRequest{RequestUnion: create}))
 	ended := make(chan error, 1)
 	go func() { ended <- stream.RecvMsg(&pb.WatchResponse{}) }()
-	require.EqualError(t, f.tickUntil(ended), status.Error(errs.Status(errs.Timeout)).Error())
+	return ended
+}
+
+// onAnswer is a replica.Caller.
+type onAnswer func()
+
+func (do onAnswer) Done(any, error) { do() }
+
+func TestWatch_AMemberWithTooManyReadsEndsTheStream(t *testing.T) {
+	f := newForgetful(t)
+	held, release := make(chan struct{}), make(chan struct{})
+	defer close(release)
+	require.NoError(t, f.replica.Read(onAnswer(func() { close(held); <-release })))
+	f.replica.Kick()
+	<-held // the loop takes no more reads
+	var err error
+	for err == nil {
+		err = f.replica.Read(onAnswer(func() {}))
+	}
+	require.ErrorIs(t, err, errs.TooManyRequests)
+	require.Equal(t, codes.Unavailable, status.Code(<-f.watchWithAToken()))
 }
 
 func TestWatch_PauseAfterASlowStep(t *testing.T) {
