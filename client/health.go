@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -48,6 +49,22 @@ type health struct {
 
 	mu      sync.Mutex
 	streams map[*watchStream]func() // functions that end the gRPC streams of watches
+	checked map[bool]time.Time      // when routineCheck last began a check; by whether that required a leader
+}
+
+// claimCheck returns the time until the next check for watches is due. If that is 0, the caller must make the check.
+// So the streams at a member share their checks.
+func (h *health) claimCheck(leader bool) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if left := watchCheck - time.Since(h.checked[leader]); left > 0 {
+		return left
+	}
+	if h.checked == nil {
+		h.checked = map[bool]time.Time{}
+	}
+	h.checked[leader] = time.Now()
+	return 0
 }
 
 // attach registers leave, which is called if the watches of a stream should continue at another
@@ -212,11 +229,14 @@ func (c *Client) checkMember(ctx context.Context, h *health, leader bool) bool {
 func (c *Client) routineCheck(ctx context.Context, h *health) {
 	leader := !leaderRequired(ctx) // otherwise a member without a leader ends the stream by itself
 	ctx = metadata.NewOutgoingContext(ctx, nil)
-	for {
+	for early := time.Duration(0); ; {
 		select {
-		case <-time.After(watchCheck):
+		case <-time.After(cmp.Or(early, watchCheck)):
 		case <-ctx.Done():
 			return
+		}
+		if early = h.claimCheck(leader); early > 0 {
+			continue
 		}
 		if c.members.count() < 2 && c.members.has(h) {
 			continue // there is no other member until the endpoints change

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"os"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -162,6 +163,32 @@ func watchAMemberThatHangs(t *testing.T, calls bool) {
 		require.NoError(t, res.Err())
 		require.Len(t, res.Events, 1)
 		require.Equal(t, calls, time.Since(began) < watchCheck)
+	})
+}
+
+func TestHealth_StreamsShareTheirChecks(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var checks atomic.Int64
+		serve := func(c *received) error {
+			if c.method != methodWatch.path {
+				checks.Add(1)
+				return well(10)(c)
+			}
+			c.create()
+			c.send(&etcdserverpb.WatchResponse{Header: header(10), Created: true})
+			<-c.ctx.Done()
+			return c.ctx.Err()
+		}
+		c := connectTo(t, Config{Endpoints: []string{startNear(t, serve).address, startNear(t, serve).address}})
+		for i := range 20 {
+			ctx := metadata.AppendToOutgoingContext(within(t, time.Hour), "stream", strconv.Itoa(i))
+			require.True(t, (<-c.Watch(ctx, "k", WithCreatedNotify())).Created)
+			time.Sleep(700 * time.Millisecond)
+		}
+		checks.Store(0)
+		time.Sleep(10 * watchCheck)
+		require.GreaterOrEqual(t, checks.Load(), int64(10))
+		require.LessOrEqual(t, checks.Load(), int64(2*10), "each of the two members may have streams")
 	})
 }
 

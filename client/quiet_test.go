@@ -46,3 +46,20 @@ func TestAQuietWatchOutlivesTokens(t *testing.T) {
 	require.NoError(t, res.Err(), "after %d logins, each of which was followed by a watcher that was created", tokens)
 	require.Len(t, res.Events, 1)
 }
+
+func TestRequestProgress_IsRepeatedOnTheNextStream(t *testing.T) {
+	f := startFake(t, func(c *received) error {
+		c.create()
+		c.send(&etcdserverpb.WatchResponse{Header: header(10), Created: true})
+		if err := c.stream.RecvMsg(&etcdserverpb.WatchRequest{}); err != nil || c.nth == 1 {
+			return answer(codes.Unavailable, "etcdserver: server stopped")
+		}
+		c.send(&etcdserverpb.WatchResponse{Header: header(20), WatchId: progressOfAll})
+		<-c.ctx.Done()
+		return c.ctx.Err()
+	})
+	c := connectTo(t, Config{Endpoints: []string{f.address}})
+	w := c.Watch(within(t, time.Minute), "k")
+	c.RequestProgress()
+	require.EqualValues(t, 20, (<-w).Header.GetRevision())
+}

@@ -280,6 +280,7 @@ func (s *watchStream) begin(token string) {
 	s.c.watches.mu.Lock()
 	defer s.c.watches.mu.Unlock()
 	s.token, s.retired = token, false
+	s.progress = s.progress || s.asked // the last stream has not answered
 	s.creates, s.creating, s.cancels, s.asked, s.taken, s.moved = nil, nil, nil, false, false, false
 	clear(s.byID)
 	for w := range s.watchers {
