@@ -16,8 +16,8 @@ import (
 const (
 	// waiting is the number of records that may wait for the disk.
 	waiting = 8192
-	// flushEvery is the interval at which buffered records are written, and at which the log checks
-	// that the path still refers to the open file. It is also the timeout of a write to a pipe.
+	// flushEvery is the interval at which buffered records are written, and at which a moved file is
+	// replaced if there are none. It is also the timeout of a write to a pipe.
 	flushEvery = time.Second
 	// flushBytes is the size at which buffered records are written at once.
 	flushBytes = 64 << 10
@@ -104,8 +104,10 @@ func (l *Log) Close() error {
 	if l.file == nil {
 		return nil
 	}
-	if err := l.flush(); err != nil {
-		return err
+	if l.lines > 0 {
+		if err := l.flush(); err != nil {
+			return err
+		}
 	}
 	err := l.file.Close()
 	l.file = nil
@@ -121,6 +123,7 @@ func (l *Log) routineWrite() {
 			l.write(&r)
 		case <-tick.C:
 			l.tend()
+			tick.Reset(flushEvery) // after a write that has timed out, a due tick would compete with stop
 		case <-l.stop:
 			for {
 				select {

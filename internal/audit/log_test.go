@@ -95,6 +95,14 @@ func TestFile_LosesNoLineToADeletedFile(t *testing.T) {
 	}
 }
 
+func TestClose_NeedsNoFileWithoutLines(t *testing.T) {
+	dir := t.TempDir()
+	l, err := Open(filepath.Join(dir, "audit"), nil)
+	require.NoError(t, err)
+	require.NoError(t, os.RemoveAll(dir))
+	require.NoError(t, l.Close())
+}
+
 func TestFullQueueDropsRecords(t *testing.T) {
 	l := &Log{records: make(chan Record, 2)} // with a blocked writer
 	for range 5 {

@@ -15,7 +15,7 @@
 // client. Instead, watchers lag from the first revision that they did not get:
 //
 //   - one watcher, if its response exceeds liveBytes;
-//   - the watchers with events in a batch, if their stream has no room, or leaves none for its lagging watchers;
+//   - the watchers that miss their events because their stream has no room, or must leave it to its lagging watchers;
 //   - the watchers of the changed keys, if a batch exceeds maxMatches or a previous record cannot be read;
 //   - all watchers, if the inbox overflows or a snapshot replaces the state.
 //
