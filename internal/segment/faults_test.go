@@ -67,7 +67,7 @@ func TestRewrite_AnErrorOfTheDiskLosesNoRecord(t *testing.T) {
 		r.drop(0.8)
 	}
 	rewrite := func(r *rig) error {
-		_, err := r.log.Rewrite(r.walk, nil)
+		_, err := r.log.Rewrite(Gap{}, r.walk, nil)
 		return err
 	}
 	for _, kind := range []disk.Op{disk.OpCreate, disk.OpRead, disk.OpWrite, disk.OpSync, disk.OpRename, disk.OpSyncDir} {

@@ -26,7 +26,7 @@ func (r *rig) dropFirst(n int) {
 
 // rewrite calls Rewrite, which must replace a segment.
 func (r *rig) rewrite() {
-	worked, err := r.log.Rewrite(r.walk, nil)
+	worked, err := r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(r.t, err)
 	require.True(r.t, worked)
 }
@@ -84,7 +84,7 @@ func TestLink_ExcludesRewrites(t *testing.T) {
 		return nil
 	}))
 	r.dropFirst(9)
-	worked, err := r.log.Rewrite(func(from, to int64, fn func(Revision) error) error {
+	worked, err := r.log.Rewrite(Gap{}, func(from, to int64, fn func(Revision) error) error {
 		require.False(t, r.log.rewriting.TryLock())
 		return r.walk(from, to, fn)
 	}, nil)
@@ -122,7 +122,7 @@ func TestLog_WritesNothingAfterAFailedSync(t *testing.T) {
 	}
 	failEachCall(t, disk.OpSync, prepare, func(r *rig) error { return r.log.Flush() }, func(r *rig) {
 		r.forbidWrites()
-		_, err := r.log.Rewrite(r.walk, nil)
+		_, err := r.log.Rewrite(Gap{}, r.walk, nil)
 		require.ErrorIs(t, err, syscall.EIO)
 		require.NoError(t, r.log.Close(true))
 	})

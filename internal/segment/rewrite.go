@@ -88,13 +88,6 @@ func usage(parts []part) (live, garbage int64) {
 // needed returns the bytes of the records that are still needed.
 func (p *part) needed() int64 { return min(max(p.live.Load(), 0), p.end-headerBytes) }
 
-// Rewrite replaces the neighbouring segments with the most garbage by one without garbage. It returns false if no
-// replacement is worth it. The callback needed must call fn with the revision of each record with from ≤ main < to that
-// is still needed, in ascending order. The callback rest, if set, is called regularly, and may block.
-func (l *Log) Rewrite(needed func(from, to int64, fn func(Revision) error) error, rest func()) (bool, error) {
-	return l.RewriteAround(Gap{}, needed, rest)
-}
-
 // Gap has the main revisions with From ≤ main < To. The zero Gap is empty.
 type Gap struct{ From, To int64 }
 
@@ -111,9 +104,11 @@ func (g Gap) sides(parts []part) (before, after []part) {
 	return parts[:n], parts[m:]
 }
 
-// RewriteAround is like Rewrite, for a log that lacks needed records within gap until Adopt has added them. No replacement covers a
-// revision of the gap.
-func (l *Log) RewriteAround(gap Gap, needed func(from, to int64, fn func(Revision) error) error, rest func()) (bool, error) {
+// Rewrite replaces the neighbouring segments with the most garbage by one without garbage. It returns false if no
+// replacement is worth it. The callback needed must call fn with the revision of each record with from ≤ main < to that
+// is still needed, in ascending order. The callback rest, if set, is called regularly, and may block.
+// No replacement covers a revision of gap, in which the log may lack needed records until Adopt has added them.
+func (l *Log) Rewrite(gap Gap, needed func(from, to int64, fn func(Revision) error) error, rest func()) (bool, error) {
 	if !l.counted.Load() {
 		return false, nil
 	}

@@ -47,7 +47,7 @@ func TestRewrite_KeepsTheRecordsOfAFlushThatRuns(t *testing.T) {
 	go func() { flushed <- r.log.Flush() }()
 	<-syncing
 	go func() {
-		_, err := r.log.Rewrite(r.walk, nil)
+		_, err := r.log.Rewrite(Gap{}, r.walk, nil)
 		rewritten <- err
 	}()
 	time.Sleep(20 * time.Millisecond) // until the Rewrite waits for the flush
@@ -80,7 +80,7 @@ func TestRewrite_ADiskWithoutRoomChangesNothing(t *testing.T) {
 			}
 			return nil
 		})
-		_, err := r.log.Rewrite(r.walk, nil)
+		_, err := r.log.Rewrite(Gap{}, r.walk, nil)
 		r.fs.Inject(nil)
 		r.check()
 		if !failed {
@@ -104,7 +104,7 @@ func TestRewrite_RevisionsFarApart(t *testing.T) {
 	r.drop(0.9)
 	for more := true; more; {
 		var err error
-		more, err = r.log.Rewrite(r.walk, nil)
+		more, err = r.log.Rewrite(Gap{}, r.walk, nil)
 		require.NoError(t, err)
 	}
 	r.check()
@@ -156,7 +156,7 @@ func TestLog_AdoptCountsWhatIsDroppedMeanwhile(t *testing.T) {
 		r.drop(1)
 		return r.main + 1, nil
 	}))
-	more, err := r.log.Rewrite(r.walk, nil)
+	more, err := r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	require.True(t, more)
 	r.check()
@@ -177,7 +177,7 @@ func TestReader_SameNoticesASegmentThatIsGone(t *testing.T) {
 		r.log.Drop([]Dropped{{one.Revision, len(one.Value)}})
 	}
 	r.needed = kept
-	more, err := r.log.Rewrite(r.walk, nil)
+	more, err := r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	require.True(t, more)
 	after := r.log.NewReader()
@@ -201,7 +201,7 @@ func TestReader_SameNoticesARecordOfMemoryThatIsGone(t *testing.T) {
 		r.log.Drop([]Dropped{{one.Revision, len(one.Value)}})
 	}
 	r.needed = kept
-	more, err := r.log.Rewrite(r.walk, nil)
+	more, err := r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	require.True(t, more)
 	after := r.log.NewReader()
@@ -232,7 +232,7 @@ func TestRewrite_CountsWhatIsDroppedMeanwhile(t *testing.T) {
 	flushed, rewritten := make(chan error, 1), make(chan error, 1)
 	needed := slices.Clone(r.needed)
 	go func() {
-		_, err := r.log.Rewrite(func(from, to int64, fn func(Revision) error) error {
+		_, err := r.log.Rewrite(Gap{}, func(from, to int64, fn func(Revision) error) error {
 			armed.Store(true)
 			go func() { flushed <- r.log.Flush() }()
 			<-syncing
@@ -249,7 +249,7 @@ func TestRewrite_CountsWhatIsDroppedMeanwhile(t *testing.T) {
 	require.NoError(t, r.log.Seal())
 	for more := true; more; {
 		var err error
-		more, err = r.log.Rewrite(r.walk, nil)
+		more, err = r.log.Rewrite(Gap{}, r.walk, nil)
 		require.NoError(t, err)
 	}
 	var live int64
@@ -299,7 +299,7 @@ func TestRewrite_WritesLittleForTheSpaceThatItGivesBack(t *testing.T) {
 		freed += int64(len(dropped))
 		for more := true; more; {
 			var err error
-			more, err = r.log.Rewrite(func(from, to int64, fn func(Revision) error) error {
+			more, err = r.log.Rewrite(Gap{}, func(from, to int64, fn func(Revision) error) error {
 				return r.walk(from, to, func(rev Revision) error { again++; return fn(rev) })
 			}, nil)
 			require.NoError(t, err)
@@ -326,7 +326,7 @@ func (r *rig) fill(transactions int) {
 func (r *rig) shrink() {
 	for more := true; more; {
 		var err error
-		more, err = r.log.Rewrite(r.walk, nil)
+		more, err = r.log.Rewrite(Gap{}, r.walk, nil)
 		require.NoError(r.t, err)
 	}
 	var live int64
@@ -492,7 +492,7 @@ func TestRewrite_LimitsTheNumberOfSegments(t *testing.T) {
 	}
 	for more := true; more; {
 		var err error
-		more, err = r.log.Rewrite(r.walk, nil)
+		more, err = r.log.Rewrite(Gap{}, r.walk, nil)
 		require.NoError(t, err)
 	}
 	names, err := r.fs.List("log")
@@ -507,7 +507,7 @@ func TestRewrite_CountsConcurrentDropsOnce(t *testing.T) {
 	r.fill(60)
 	require.NoError(t, r.log.Seal())
 	r.drop(0.7)
-	more, err := r.log.Rewrite(func(from, to int64, fn func(Revision) error) error {
+	more, err := r.log.Rewrite(Gap{}, func(from, to int64, fn func(Revision) error) error {
 		r.drop(0.3)
 		defer r.drop(0.3)
 		return r.walk(from, to, fn)
@@ -546,7 +546,7 @@ func TestRewrite_FailsIfANeededRecordIsMissing(t *testing.T) {
 	require.NoError(t, r.log.Seal())
 	r.dropFirst(9)
 	r.needed = append(r.needed, Record{Revision: Revision{10, 1}})
-	_, err := r.log.Rewrite(r.walk, nil)
+	_, err := r.log.Rewrite(Gap{}, r.walk, nil)
 	require.ErrorIs(t, err, ErrNotFound)
 }
 
@@ -557,7 +557,7 @@ func TestRewrite_WaitsUntilTheRecordsAreCounted(t *testing.T) {
 	require.NoError(t, r.log.Close(true))
 	l := New(r.options())
 	require.NoError(t, l.Open(r.newest))
-	worked, err := l.Rewrite(r.walk, nil)
+	worked, err := l.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	require.False(t, worked)
 }

@@ -147,7 +147,7 @@ func TestLog_RecordsOutliveRestartsAndRewrites(t *testing.T) {
 				r.drop(0.5)
 			case 2:
 				for {
-					more, err := r.log.Rewrite(r.walk, func() {})
+					more, err := r.log.Rewrite(Gap{}, r.walk, func() {})
 					require.NoError(t, err)
 					if !more {
 						break
@@ -227,7 +227,7 @@ func TestLog_GarbageIsAtMostHalf(t *testing.T) {
 		require.NoError(t, r.log.Flush())
 		r.drop(0.3)
 		for {
-			more, err := r.log.Rewrite(r.walk, nil)
+			more, err := r.log.Rewrite(Gap{}, r.walk, nil)
 			require.NoError(t, err)
 			if !more {
 				break
@@ -256,7 +256,7 @@ func TestReader_OutlivesARewrite(t *testing.T) {
 	read := r.log.NewReader()
 	r.needed = slices.Clone(old)
 	r.drop(0.9)
-	more, err := r.log.Rewrite(r.walk, nil)
+	more, err := r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	require.True(t, more)
 	for _, want := range old {
@@ -265,7 +265,7 @@ func TestReader_OutlivesARewrite(t *testing.T) {
 	before, err := r.fs.List("log")
 	require.NoError(t, err)
 	require.NoError(t, read.Close())
-	_, err = r.log.Rewrite(r.walk, nil)
+	_, err = r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	after, err := r.fs.List("log")
 	require.NoError(t, err)
@@ -384,10 +384,10 @@ func TestLog_RewriteEndsWithASmallRecord(t *testing.T) {
 	r.log.Drop([]Dropped{{r.needed[0].Revision, 1}, {r.needed[1].Revision, 1}})
 	r.needed = r.needed[2:]
 	require.NoError(t, r.log.Seal())
-	more, err := r.log.Rewrite(r.walk, nil)
+	more, err := r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	require.True(t, more)
-	more, err = r.log.Rewrite(r.walk, nil)
+	more, err = r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	require.False(t, more)
 	r.check()

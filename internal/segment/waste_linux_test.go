@@ -105,7 +105,7 @@ func TestClean_StepsKeepUpWithAppends(t *testing.T) {
 
 func TestLink_DoesNotWaitForADeletionInSteps(t *testing.T) {
 	l, rests := logWithWaste(t, 1<<40, 3*unlink.StepBytes), 0
-	_, err := l.Rewrite(nil, func() {
+	_, err := l.Rewrite(Gap{}, nil, func() {
 		rests++
 		require.True(t, l.rewriting.TryLock(), "Link would block")
 		l.rewriting.Unlock()

@@ -86,7 +86,7 @@ func workBeside(t *testing.T, commits, syncs time.Duration) {
 	work(3*syncs, func() error { // the next flush writes records by then
 		err := s.adoptAll(t.Context(), nil)
 		if err == nil {
-			_, err = s.records.Rewrite(s.neededRecords, nil)
+			_, err = s.records.Rewrite(segment.Gap{}, s.neededRecords, nil)
 		}
 		if commits > 0 {
 			err = errors.Join(err, s.records.Seal())

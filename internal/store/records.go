@@ -258,7 +258,7 @@ func (s *Store) tidy() error {
 		return unmoved
 	}
 	for {
-		more, err := s.records.RewriteAround(gap, s.neededRecords, rest)
+		more, err := s.records.Rewrite(gap, s.neededRecords, rest)
 		if err != nil {
 			return s.reader.cause(err)
 		}
