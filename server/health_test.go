@@ -72,9 +72,11 @@ func TestProbes_WithoutAMajority(t *testing.T) {
 	inBackground(t, c)
 
 	require.Equal(t, "ok\n", says(t, c, "/livez", http.StatusOK))
-	families := scrape(t, c.ListenMetricsURLs[0].String())
-	require.Zero(t, value(t, families, "etcd_server_has_leader"))
-	require.Len(t, families["etcd_network_known_peers"].Metric, 3)
+	require.Zero(t, value(t, scrape(t, c.ListenMetricsURLs[0].String()), "etcd_server_has_leader"))
+	// The member is live before it has applied the entries that add the three members.
+	require.Eventually(t, func() bool {
+		return len(scrape(t, c.ListenMetricsURLs[0].String())["etcd_network_known_peers"].GetMetric()) == 3
+	}, time.Minute, 20*time.Millisecond)
 	for path, want := range map[string]string{
 		"/health":                   `{"health":"false","reason":"RAFT NO LEADER"}` + "\n",
 		"/readyz":                   "[+]data_corruption ok\n[+]non_learner ok\n[+]serializable_read ok\n[-]linearizable_read failed: clients are not served yet\n\n",
