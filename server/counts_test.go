@@ -67,6 +67,7 @@ func TestMetrics_CountOperations(t *testing.T) {
 	require.NoError(t, err)
 	_, err = call[etcdserverpb.CompactionResponse](t, conn, "KV/Compact", &etcdserverpb.CompactionRequest{Revision: 5})
 	require.Equal(t, codes.OutOfRange, status.Code(err))
+	leasesAt(t, m).grant(1, 60) // an answer can precede the counts of its batch, but not those of earlier batches
 
 	f := scrape(t, url)
 	for name, want := range map[string]float64{

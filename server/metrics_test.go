@@ -304,6 +304,7 @@ func TestMetricsAndStatus_AnswerWhileTheDiskHangs(t *testing.T) {
 	before := value(t, scrape(t, url), files)
 
 	require.NoError(t, put(t, conn, "k", 100<<10))
+	leasesAt(t, m).grant(1, 60) // after this answer, the put is counted
 	hang.Store(true)
 	require.NoError(t, m.state.Data.Store().StartFlush())
 	<-hanging

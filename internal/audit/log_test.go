@@ -99,7 +99,7 @@ func TestClose_NeedsNoFileWithoutLines(t *testing.T) {
 	dir := t.TempDir()
 	l, err := Open(filepath.Join(dir, "audit"), nil)
 	require.NoError(t, err)
-	require.NoError(t, os.RemoveAll(dir))
+	require.NoError(t, os.Rename(dir, filepath.Join(t.TempDir(), "moved")))
 	require.NoError(t, l.Close())
 }
 

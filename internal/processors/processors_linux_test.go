@@ -1,3 +1,6 @@
+// The tests narrow the affinity of one thread only. The periodic update of the runtime would undo their result.
+//go:debug updatemaxprocs=0
+
 package processors
 
 import (
