@@ -24,9 +24,9 @@ type Barrier struct {
 // NewBarrier returns the barrier with this name. The session does not hold it.
 func NewBarrier(s *Session, name string) *Barrier { return &Barrier{s: s, name: name} }
 
-// Hold closes the barrier.
+// Hold closes the barrier. If the session has ended, Hold fails, even if it has succeeded before.
 func (b *Barrier) Hold(ctx context.Context) error {
-	if b.held {
+	if b.held && b.s.alive.Err() == nil {
 		return nil
 	}
 	u, _, err := b.s.join(ctx, b.name)
@@ -51,7 +51,8 @@ func (b *Barrier) Release(ctx context.Context) error {
 	return nil
 }
 
-// Wait blocks until no session holds the barrier.
+// Wait blocks until no session holds the barrier. It also returns if a Hold follows the last Release at once, unless
+// a compaction removes the revision of that Release first.
 func (b *Barrier) Wait(ctx context.Context) error {
 	return recipe.AwaitEmpty(ctx, b.s.client.Recipes(nil), []byte(b.name))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client/concurrency"
 )
@@ -82,4 +83,62 @@ func TestDoubleBarrier_LeaveDoesNotWaitForASessionOfTheNextRound(t *testing.T) {
 		require.NoError(t, err)
 	})
 	require.NoError(t, b.Leave(within(t)))
+}
+
+// afterRanges runs the nth step after the nth range.
+func afterRanges(h *hook, steps ...func()) {
+	h.set(func(_ context.Context, _ string, req any, send func() error) error {
+		err := send()
+		if _, ok := req.(*etcdserverpb.RangeRequest); ok && len(steps) > 0 {
+			steps[0]()
+			steps = steps[1:]
+		}
+		return err
+	})
+}
+
+// The holds overlap at first. Then the barrier is open for one revision.
+func TestBarrier_WaitSeesAShortOpening(t *testing.T) {
+	address, h := open(t), &hook{}
+	c := connect(t, address)
+	one, two := concurrency.NewBarrier(session(t, c), "gate"), concurrency.NewBarrier(session(t, c), "gate")
+	waiter := concurrency.NewBarrier(session(t, h.connect(t, address)), "gate")
+	require.NoError(t, one.Hold(within(t)))
+	afterRanges(h, func() {
+		for _, step := range []func(context.Context) error{two.Hold, one.Release, two.Release, two.Hold} {
+			require.NoError(t, step(within(t)))
+		}
+	})
+	require.NoError(t, waiter.Wait(within(t)))
+}
+
+func TestBarrier_WaitGoesOnIfTheOpeningIsCompacted(t *testing.T) {
+	address, h := open(t), &hook{}
+	c := connect(t, address)
+	holder := concurrency.NewBarrier(session(t, c), "gate")
+	waiter := concurrency.NewBarrier(session(t, h.connect(t, address)), "gate")
+	require.NoError(t, holder.Hold(within(t)))
+	ranges := 0
+	h.set(func(ctx context.Context, _ string, _ any, send func() error) error {
+		if ranges++; ranges != 2 {
+			defer func() { require.NoError(t, holder.Release(ctx)) }()
+			return send()
+		}
+		require.NoError(t, holder.Hold(ctx))
+		now, err := c.Get(ctx, "any")
+		require.NoError(t, err)
+		_, err = c.Compact(ctx, now.Header.Revision)
+		require.NoError(t, err)
+		return send()
+	})
+	require.NoError(t, waiter.Wait(within(t)))
+	require.Equal(t, 4, ranges, "held, compacted, held, open")
+}
+
+func TestBarrier_RepeatedHoldFailsAfterTheSessionHasEnded(t *testing.T) {
+	s := session(t, connect(t, open(t)))
+	b := concurrency.NewBarrier(s, "gate")
+	require.NoError(t, b.Hold(within(t)))
+	require.NoError(t, s.Close(within(t)))
+	require.ErrorIs(t, b.Hold(within(t)), errs.LeaseNotFound)
 }

@@ -45,7 +45,8 @@ func (q *PriorityQueue) Enqueue(ctx context.Context, value string, priority uint
 }
 
 // Dequeue removes the first item and returns its value. It blocks while the queue is empty. If the outcome
-// of the removal is unknown, the error states that the item may have been removed.
+// of the removal is unknown, the error states that the item may have been removed, and its value is returned,
+// too. With any other error, the value is empty.
 func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 	var failed error // of take; follow must neither retry it nor replace it with the error of ctx
 	err = q.s.follow(ctx, func(ctx context.Context) (bool, change, error) {
@@ -56,6 +57,9 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 			item, revision, err := q.first(ctx)
 			if err != nil || item == nil {
 				return false, change{prefix: q.prefix, after: revision}, err
+			}
+			if ctx.Err() != nil {
+				return false, change{}, context.Cause(ctx)
 			}
 			var taken bool
 			if taken, failed = q.take(ctx, item); taken || failed != nil {
@@ -78,13 +82,14 @@ func (q *PriorityQueue) first(ctx context.Context) (item *client.KeyValue, revis
 		if err != nil || len(res.Kvs) == 0 {
 			return nil, res.GetHeader().GetRevision(), err
 		}
-		some := string(res.Kvs[0].Key)
+		some, read := string(res.Kvs[0].Key), res.Header.Revision
 		priority := some[:strings.LastIndexByte(some, '/')+1]
 		res, err = c.Get(ctx, priority, client.WithPrefix(), client.WithLimit(1), client.WithSort(client.SortByCreateRevision, client.SortAscend))
 		if err != nil {
 			return nil, 0, err
 		}
-		if len(res.Kvs) > 0 { // else others have taken all of this priority
+		// If others have taken all items of the first read, a more urgent one may have arrived before a newer one.
+		if len(res.Kvs) > 0 && res.Kvs[0].CreateRevision <= read {
 			return res.Kvs[0], 0, nil
 		}
 	}
@@ -117,9 +122,6 @@ func (s *Session) returnMark(queue string, m *mark) {
 // transaction, and a mark shows whether an earlier attempt removed the item. Once started, take ignores the
 // end of ctx, because giving up could lose the item; leaveTimeout bounds it instead.
 func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken bool, err error) {
-	if ctx.Err() != nil {
-		return false, context.Cause(ctx)
-	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
 	m := q.s.borrowMark(q.name)

@@ -85,6 +85,11 @@ func oldestKey(p []byte) *etcdserverpb.RangeRequest {
 	return &etcdserverpb.RangeRequest{Key: p, RangeEnd: prefixEnd(p), SortOrder: etcdserverpb.RangeRequest_ASCEND, SortTarget: etcdserverpb.RangeRequest_CREATE, Limit: 1}
 }
 
+// newestKey requests the key with prefix p and the highest creation revision, without its value.
+func newestKey(p []byte) *etcdserverpb.RangeRequest {
+	return &etcdserverpb.RangeRequest{Key: p, RangeEnd: prefixEnd(p), SortOrder: etcdserverpb.RangeRequest_DESCEND, SortTarget: etcdserverpb.RangeRequest_CREATE, Limit: 1, KeysOnly: true}
+}
+
 // Ticket describes the lock or the candidacy that a call asks for.
 type Ticket struct {
 	Name  []byte
@@ -291,38 +296,37 @@ func acquire(ctx context.Context, kv KV, t Ticket, expired error) (*place, error
 // awaitTurn blocks until no key with prefix p is older than the one created at revision.
 func awaitTurn(ctx context.Context, kv KV, p []byte, revision int64) error {
 	for {
-		res, err := kv.Range(ctx, &etcdserverpb.RangeRequest{
-			Key: p, RangeEnd: prefixEnd(p), MaxCreateRevision: revision - 1, Limit: 1, KeysOnly: true,
-			SortOrder: etcdserverpb.RangeRequest_DESCEND, SortTarget: etcdserverpb.RangeRequest_CREATE,
-		})
+		older := newestKey(p)
+		older.MaxCreateRevision = revision - 1
+		res, err := kv.Range(ctx, older)
 		if err != nil || len(res.Kvs) == 0 {
 			return err
 		}
-		if err := awaitDeletion(ctx, kv, res.Kvs[0].Key, res.Header.Revision+1); err != nil {
+		if _, err := awaitDeletion(ctx, kv, res.Kvs[0].Key, res.Header.Revision+1); err != nil {
 			return err
 		}
 	}
 }
 
-// awaitDeletion blocks until key was deleted at revision start or later. It also returns if
-// the events were compacted.
-func awaitDeletion(ctx context.Context, kv KV, key []byte, start int64) error {
+// awaitDeletion blocks until key was deleted at revision start or later, and returns the revision of
+// the deletion. If the events were compacted, it returns 0.
+func awaitDeletion(ctx context.Context, kv KV, key []byte, start int64) (revision int64, err error) {
 	w, err := kv.Watch(ctx, key, nil, start)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer w.Close()
 	for {
 		res, err := w.Next(ctx)
 		if errors.Is(err, errs.Compacted) {
-			return nil
+			return 0, nil
 		}
 		if err != nil {
-			return err
+			return 0, err
 		}
 		for _, e := range res.Events {
 			if e.Type == mvccpb.Event_DELETE {
-				return nil
+				return e.Kv.ModRevision, nil
 			}
 		}
 	}
