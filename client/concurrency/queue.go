@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/client"
 	"etcd.alt/internal/recipe"
 )
@@ -63,7 +64,9 @@ func (q *PriorityQueue) Dequeue(ctx context.Context) (value string, err error) {
 			}
 			var taken bool
 			if taken, failed = q.take(ctx, item); taken || failed != nil {
-				value = string(item.Value)
+				if taken {
+					value = string(item.Value)
+				}
 				if ended := context.Cause(ctx); failed != nil && !errors.Is(failed, ended) {
 					failed = errors.Join(failed, ended)
 				}
@@ -118,9 +121,9 @@ func (s *Session) returnMark(queue string, m *mark) {
 	s.mu.marks[queue] = append(s.mu.marks[queue], m)
 }
 
-// take removes an item, and reports whether this call has done so. If the response is lost, it retries the
-// transaction, and a mark shows whether an earlier attempt removed the item. Once started, take ignores the
-// end of ctx, because giving up could lose the item; leaveTimeout bounds it instead.
+// take removes an item, and reports whether this call has done so. With an error, it reports whether the call may have
+// done so. If the response is lost, it retries the transaction, and a mark shows whether an earlier attempt removed the
+// item. Once started, take ignores the end of ctx, because giving up could lose the item; leaveTimeout bounds it instead.
 func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
@@ -137,6 +140,9 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 			If(client.Compare(client.CreateRevision(key), "=", item.CreateRevision)).
 			Then(client.OpDelete(key), client.OpPut(m.key, number, client.WithLease(q.s.lease))).
 			Else(client.OpGet(m.key)).Commit(ctx)
+		if errors.Is(err, errs.LeaseNotFound) { // only the put fails so: the item is still there, and no attempt can remove it
+			return false, asExpired(err, ErrSessionExpired)
+		}
 		if err == nil {
 			if res.Succeeded {
 				return true, nil
@@ -151,7 +157,7 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 			}
 		}
 		if status.Code(err) != codes.Unavailable || ctx.Err() != nil {
-			return false, fmt.Errorf("concurrency: the item %q may have been removed: %w", key, err)
+			return true, fmt.Errorf("concurrency: the item %q may have been removed: %w", key, err)
 		}
 		sleep(ctx, retryPause)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client/concurrency"
 )
 
@@ -35,6 +36,25 @@ func TestQueue_CanceledDequeueReturnsNoItemThatItHasLeft(t *testing.T) {
 	afterRanges(h, func() {}, cancel)
 	item, err := q.Dequeue(ctx)
 	require.ErrorIs(t, err, context.Canceled)
+	require.Empty(t, item)
+	require.Equal(t, 1, countKeys(t, c, "jobs/items/"))
+}
+
+func TestQueue_DequeueWithoutALeaseLeavesTheItem(t *testing.T) {
+	h := &hook{}
+	c := h.connect(t, open(t))
+	s := session(t, c)
+	q := concurrency.NewQueue(s, "jobs")
+	require.NoError(t, q.Enqueue(within(t), "job"))
+	h.set(func(ctx context.Context, _ string, req any, send func() error) error {
+		if _, ok := req.(*etcdserverpb.TxnRequest); ok {
+			_, err := c.Revoke(ctx, s.Lease())
+			require.NoError(t, err)
+		}
+		return send()
+	})
+	item, err := q.Dequeue(within(t))
+	require.ErrorIs(t, err, concurrency.ErrSessionExpired)
 	require.Empty(t, item)
 	require.Equal(t, 1, countKeys(t, c, "jobs/items/"))
 }

@@ -115,3 +115,18 @@ func TestQueue_InstancesOfASessionReuseOneKey(t *testing.T) {
 	}
 	require.Equal(t, 1, countKeys(t, c, "q/"))
 }
+
+func TestOrphan_LaterCallsLeaveTheKeysOfTheNextSession(t *testing.T) {
+	c := connect(t, open(t))
+	old := session(t, c)
+	old.Orphan()
+	require.NoError(t, concurrency.NewMutex(session(t, c, concurrency.WithLease(old.Lease())), "x").Lock(within(t)))
+	for name, call := range map[string]func(context.Context) error{
+		"Lock":     concurrency.NewMutex(old, "x").Lock,
+		"Hold":     concurrency.NewBarrier(old, "x").Hold,
+		"Campaign": func(ctx context.Context) error { return concurrency.NewElection(old, "x").Campaign(ctx, "") },
+	} {
+		require.Error(t, call(within(t)), name)
+		require.Equal(t, 1, countKeys(t, c, "x/"), name)
+	}
+}

@@ -27,6 +27,7 @@ type STM interface {
 	// Rev returns the mod revision of a key before the transaction, or 0 if the key does not exist.
 	Rev(key string) int64
 	// Put writes a key when the transaction is committed. The options are those of client.OpPut.
+	// To keep the value, pass the result of Get: with client.WithIgnoreValue, a later Get returns "".
 	Put(key, value string, opts ...client.OpOption)
 	// Del deletes a key when the transaction is committed.
 	Del(key string)

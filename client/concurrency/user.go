@@ -14,6 +14,8 @@ import (
 type user struct {
 	name string
 	won  int64 // the creation revision of the key of a leadership, or 0; guarded by Session.mu
+	// tooLate is set if the session had ended before the call. Such a call writes no key.
+	tooLate bool
 	// stopRetry ends the retries of a failed release. It is nil before such a failure.
 	stopRetry func()
 }
@@ -25,7 +27,7 @@ func (s *Session) use(name string) *user {
 	if s.mu.users[name] == nil {
 		s.mu.users[name] = map[*user]struct{}{}
 	}
-	u := &user{name: name}
+	u := &user{name: name, tooLate: s.alive.Err() != nil}
 	s.mu.users[name][u] = struct{}{}
 	return u
 }
@@ -112,7 +114,7 @@ func (s *Session) retry(u *user) {
 // unuse removes the user of a failed call, and deletes its key if no other user is left. An error means that the key may exist
 // until the session ends.
 func (s *Session) unuse(u *user) error {
-	if s.forget(u); s.used(u.name) {
+	if s.forget(u); u.tooLate || s.used(u.name) { // after Orphan, another session may have taken over the lease and its keys
 		return nil
 	}
 	// Do not use the context of the call, which may have ended.
