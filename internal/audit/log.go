@@ -151,12 +151,10 @@ func (l *Log) write(r *Record) {
 // flush writes the buffered lines. It first opens the path again after a failure, or if the file was moved away. Log rotation may have
 // compressed and deleted that file already.
 func (l *Log) flush() (err error) {
-	if l.file != nil && !l.current() {
-		l.file.Close()
-		l.file = nil
-	}
 	if l.file == nil {
 		err = l.open()
+	} else if !l.current() {
+		err = l.replace()
 	}
 	if err == nil && len(l.out) > 0 {
 		_ = l.file.SetWriteDeadline(time.Now().Add(flushEvery)) // a pipe that is not read would block Close; files have no deadlines
@@ -166,6 +164,20 @@ func (l *Log) flush() (err error) {
 		l.failed(err)
 	}
 	l.out, l.lines = l.out[:0], 0
+	return err
+}
+
+// replace opens the path in place of a file that was moved away. If that fails, it writes the buffered lines to the old
+// file. They still count as dropped, because that file may be deleted.
+func (l *Log) replace() error {
+	old := l.file
+	defer old.Close()
+	l.file = nil
+	err := l.open()
+	if err != nil {
+		_ = old.SetWriteDeadline(time.Now().Add(flushEvery))
+		_, _ = old.Write(l.out)
+	}
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -101,6 +102,18 @@ func TestClose_NeedsNoFileWithoutLines(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.Rename(dir, filepath.Join(t.TempDir(), "moved")))
 	require.NoError(t, l.Close())
+}
+
+func TestFile_GetsTheLastLinesIfNoNewOneCanBeOpened(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, moved := t.TempDir(), filepath.Join(t.TempDir(), "moved")
+		l, err := Open(filepath.Join(dir, "audit"), nil)
+		require.NoError(t, err)
+		l.Note(Record{Revision: 1})
+		require.NoError(t, os.Rename(dir, moved))
+		require.ErrorIs(t, l.Close(), os.ErrNotExist)
+		require.Len(t, lines(t, filepath.Join(moved, "audit")), 1)
+	})
 }
 
 func TestFullQueueDropsRecords(t *testing.T) {
