@@ -44,6 +44,26 @@ func TestFormat2_MoveDoesNotFillTheDisk(t *testing.T) {
 	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
 }
 
+func TestFormat2_MoveLeavesTheLastSpaceToTheEngine(t *testing.T) {
+	var little atomic.Bool
+	o := Options{FS: disk.New(), Dir: testDir, DisableAutomaticCompactions: true, InEngine: true, LittleSpace: little.Load}
+	s, err := Open(o)
+	require.NoError(t, err)
+	noisy(t, s, 10)
+	require.NoError(t, s.Close())
+	o.InEngine = false
+	s, err = Open(o)
+	require.NoError(t, err)
+	defer s.Close()
+
+	little.Store(true)
+	require.ErrorIs(t, s.tidy(), errNoRoomForMove)
+	require.Zero(t, s.records.Bytes())
+	require.NoError(t, s.Defragment(t.Context(), nil), "an operator can still ask for the move")
+	require.False(t, s.inEngine.Load())
+	require.NoError(t, s.tidy())
+}
+
 // The records of format 2 are compressed, so their move can use up the disk. An operator then deletes keys.
 func TestFormat2_GarbageIsFreedWhileTheMoveWaits(t *testing.T) {
 	fs := disk.New()

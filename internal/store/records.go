@@ -246,7 +246,7 @@ func (s *Store) neededRecords(from, to int64, fn func(Revision) error) error {
 func (s *Store) tidy() error {
 	rest := s.opts.Pace()
 	var gap segment.Gap
-	unmoved := s.adoptAll(context.Background(), rest)
+	unmoved := s.adoptAll(s.checkSpaceForMove, rest)
 	if errors.Is(unmoved, segment.ErrNotReplaced) { // the garbage in segments may hold the room that the move needs
 		c := s.cursor([]byte{recordPrefix}, []byte{recordEnd}, false)
 		first, last, _, err := c.ends()
@@ -277,12 +277,24 @@ func (s *Store) checkRewrite(err error) error {
 	return err
 }
 
-// adoptAll moves all records of format 2 into segments.
-func (s *Store) adoptAll(ctx context.Context, rest func()) error {
+// errNoRoomForMove means that the records of format 2 stay in the engine until the disk has more room.
+var errNoRoomForMove = fmt.Errorf("%w: too little free space", segment.ErrNotReplaced)
+
+// checkSpaceForMove holds back the move in the background while the disk is nearly full. Records grow when they leave the
+// compressed tables, and the engine needs the remaining space to free that of deleted keys.
+func (s *Store) checkSpaceForMove() error {
+	if s.littleSpace() {
+		return fmt.Errorf("store: move records into a segment: %w", errNoRoomForMove)
+	}
+	return nil
+}
+
+// adoptAll moves all records of format 2 into segments. It calls check before each portion, and ends with its error.
+func (s *Store) adoptAll(check func() error, rest func()) error {
 	s.tidying.one.Lock()
 	defer s.tidying.one.Unlock()
 	for more := s.inEngine.Load() && !s.opts.InEngine; more; {
-		err := ctx.Err()
+		err := check()
 		if err == nil {
 			more, err = s.adopt(rest)
 		}
@@ -299,7 +311,7 @@ func (s *Store) defragmentRecords(ctx context.Context, room func(bytes int64) er
 		return err
 	}
 	var refused error // the error of room
-	err := errors.Join(s.adoptAll(ctx, nil), s.records.Seal())
+	err := errors.Join(s.adoptAll(ctx.Err, nil), s.records.Seal())
 	needed := func(from, to int64, fn func(Revision) error) error {
 		return s.neededRecords(from, to, func(r Revision) error {
 			if err := ctx.Err(); err != nil {
@@ -352,7 +364,7 @@ func (s *Store) adopt(rest func()) (more bool, err error) {
 			}
 			last = c.revision.Main
 			if bytes += int64(len(value)); bytes > room { // a full disk would end the member
-				return 0, fmt.Errorf("%w: too little free space", segment.ErrNotReplaced)
+				return 0, errNoRoomForMove
 			}
 			if err := add(&segment.Record{Revision: c.revision, Tombstone: c.tombstone, Value: value}); err != nil {
 				return 0, err
