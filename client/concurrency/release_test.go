@@ -130,3 +130,14 @@ func TestOrphan_LaterCallsLeaveTheKeysOfTheNextSession(t *testing.T) {
 		require.Equal(t, 1, countKeys(t, c, "x/"), name)
 	}
 }
+
+func TestOrphan_LaterUsersDoNotKeepTheKeyOfAnUnlock(t *testing.T) {
+	c := connect(t, open(t))
+	s := session(t, c)
+	m := concurrency.NewMutex(s, "x")
+	require.NoError(t, m.Lock(within(t)))
+	s.Orphan()
+	concurrency.ResumeElection(s, "x", "x/gone", 1) // a user that stays, unlike that of a Lock, which fails at once
+	require.NoError(t, m.Unlock(within(t)))
+	require.Zero(t, countKeys(t, c, "x/"))
+}

@@ -148,7 +148,8 @@ func WithTTL(seconds int) SessionOption { return func(o *sessionOptions) { o.ttl
 
 // WithLease creates the session on an existing lease, for example after a restart. Sessions
 // on one lease share its locks: a lock released by one is released for all. A Lock, Campaign or
-// Hold that fails while its session is alive may release it, too. So use a name in one of them at a time.
+// Hold that fails may release it, too, unless its session had ended before the call. So use a name in
+// one of them at a time.
 func WithLease(id client.LeaseID) SessionOption { return func(o *sessionOptions) { o.lease = id } }
 
 // NewSession creates a session. ctx bounds only the creation. The session lasts until Close or

@@ -14,7 +14,7 @@ import (
 type user struct {
 	name string
 	won  int64 // the creation revision of the key of a leadership, or 0; guarded by Session.mu
-	// tooLate is set if the session had ended before the call. Such a call writes no key.
+	// tooLate is set if the session had ended before the call. Such a user writes no key, and keeps none.
 	tooLate bool
 	// stopRetry ends the retries of a failed release. It is nil before such a failure.
 	stopRetry func()
@@ -22,12 +22,15 @@ type user struct {
 
 // use adds a user of the session's key for a name.
 func (s *Session) use(name string) *user {
+	if s.alive.Err() != nil {
+		return &user{name: name, tooLate: true}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.users[name] == nil {
 		s.mu.users[name] = map[*user]struct{}{}
 	}
-	u := &user{name: name, tooLate: s.alive.Err() != nil}
+	u := &user{name: name}
 	s.mu.users[name][u] = struct{}{}
 	return u
 }
