@@ -44,9 +44,16 @@ func TestFormat2_MoveDoesNotFillTheDisk(t *testing.T) {
 	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
 }
 
+// errorCounter is a Logger that counts errors.
+type errorCounter struct{ atomic.Int32 }
+
+func (*errorCounter) Infof(string, ...any)    {}
+func (c *errorCounter) Errorf(string, ...any) { c.Add(1) }
+
 func TestFormat2_MoveLeavesTheLastSpaceToTheEngine(t *testing.T) {
 	var little atomic.Bool
-	o := Options{FS: disk.New(), Dir: testDir, DisableAutomaticCompactions: true, InEngine: true, LittleSpace: little.Load}
+	var logged errorCounter
+	o := Options{FS: disk.New(), Dir: testDir, DisableAutomaticCompactions: true, InEngine: true, LittleSpace: little.Load, Logger: &logged}
 	s, err := Open(o)
 	require.NoError(t, err)
 	noisy(t, s, 10)
@@ -57,7 +64,12 @@ func TestFormat2_MoveLeavesTheLastSpaceToTheEngine(t *testing.T) {
 	defer s.Close()
 
 	little.Store(true)
-	require.ErrorIs(t, s.tidy(), errNoRoomForMove)
+	for range 3 {
+		s.tidying.run(s)
+		require.True(t, s.tidying.failed.Swap(false), "RetryReclaim must try again")
+	}
+	require.EqualValues(t, 1, logged.Load())
+	require.NoError(t, s.Compact())
 	require.Zero(t, s.records.Bytes())
 	require.NoError(t, s.Defragment(t.Context(), nil), "an operator can still ask for the move")
 	require.False(t, s.inEngine.Load())

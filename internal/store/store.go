@@ -295,7 +295,11 @@ func (s *Store) Compact() error {
 	if err := s.compact(context.Background(), []byte{0}, []byte{recordEnd}); err != nil {
 		return fmt.Errorf("store: compact: %w", err)
 	}
-	return s.checkRewrite(errors.Join(s.records.Seal(), s.tidy()))
+	sealed, tidied := s.records.Seal(), s.tidy()
+	if errors.Is(tidied, errNoRoomForMove) { // the garbage is freed nevertheless
+		tidied = nil
+	}
+	return s.checkRewrite(errors.Join(sealed, tidied))
 }
 
 // Close flushes and closes the store. All cursors must be closed first. If the store is dead, Close returns the reason,

@@ -18,6 +18,8 @@ type tidier struct {
 	due     atomic.Bool // records were deleted since the last Reclaim
 	failed  atomic.Bool // a new segment could not be written since the last RetryReclaim
 	counted atomic.Bool // all records are counted; before that the garbage is not known
+
+	moveWaits bool // the last run ended with errNoRoomForMove
 }
 
 var errStopped = errors.New("store: closed")
@@ -46,12 +48,25 @@ func (t *tidier) start(s *Store) {
 			if !t.counted.Load() {
 				continue
 			}
-			if err := s.checkRewrite(s.tidy()); errors.Is(err, segment.ErrNotReplaced) && s.alive() == nil {
-				engineLogger{s}.Errorf("failed to free the space of deleted records: %v", err)
-				t.failed.Store(true)
-			}
+			t.run(s)
 		}
 	})
+}
+
+// run calls Store.tidy once. If a new segment was not written, it logs that and leaves the work to RetryReclaim.
+func (t *tidier) run(s *Store) {
+	err := s.checkRewrite(s.tidy())
+	waited := t.moveWaits
+	t.moveWaits = errors.Is(err, errNoRoomForMove)
+	if !errors.Is(err, segment.ErrNotReplaced) || s.alive() != nil {
+		return
+	}
+	t.failed.Store(true)
+	if !t.moveWaits {
+		engineLogger{s}.Errorf("failed to free the space of deleted records: %v", err)
+	} else if !waited { // on a nearly full disk, run is called every second
+		engineLogger{s}.Errorf("the move of the records of format 2 waits for free disk space")
+	}
 }
 
 // wake makes the goroutine look for garbage.
