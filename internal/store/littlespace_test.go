@@ -22,19 +22,25 @@ func noisy(t *testing.T, s *Store, records int64) {
 	require.NoError(t, s.Flush())
 }
 
-func TestFormat2_MoveDoesNotFillTheDisk(t *testing.T) {
-	fs := disk.New()
-	o := Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20, DisableAutomaticCompactions: true}
+// openUnmoved writes noisy records in format 2, and opens the store again with o. The caller closes it.
+func openUnmoved(t *testing.T, o Options, records int64) *Store {
 	old := o
 	old.InEngine = true
 	s, err := Open(old)
 	require.NoError(t, err)
-	noisy(t, s, 100)
-	want := scan(t, s.Records(Revision{}, Revision{}))
+	noisy(t, s, records)
 	require.NoError(t, s.Close())
 	s, err = Open(o)
 	require.NoError(t, err)
+	return s
+}
+
+func TestFormat2_MoveDoesNotFillTheDisk(t *testing.T) {
+	fs := disk.New()
+	s := openUnmoved(t, Options{FS: fs, Dir: testDir, MemTableBytes: 1 << 20, DisableAutomaticCompactions: true}, 100)
 	defer s.Close()
+	want := scan(t, s.Records(Revision{}, Revision{}))
+	require.Len(t, want, 100)
 
 	fs.SetCapacity(fs.Used() + 4<<20)
 	require.ErrorContains(t, s.tidy(), "too little free space")
@@ -53,14 +59,7 @@ func (c *errorCounter) Errorf(string, ...any) { c.Add(1) }
 func TestFormat2_MoveLeavesTheLastSpaceToTheEngine(t *testing.T) {
 	var little atomic.Bool
 	var logged errorCounter
-	o := Options{FS: disk.New(), Dir: testDir, DisableAutomaticCompactions: true, InEngine: true, LittleSpace: little.Load, Logger: &logged}
-	s, err := Open(o)
-	require.NoError(t, err)
-	noisy(t, s, 10)
-	require.NoError(t, s.Close())
-	o.InEngine = false
-	s, err = Open(o)
-	require.NoError(t, err)
+	s := openUnmoved(t, Options{FS: disk.New(), Dir: testDir, DisableAutomaticCompactions: true, LittleSpace: little.Load, Logger: &logged}, 10)
 	defer s.Close()
 
 	little.Store(true)
@@ -79,16 +78,10 @@ func TestFormat2_MoveLeavesTheLastSpaceToTheEngine(t *testing.T) {
 // The records of format 2 are compressed, so their move can use up the disk. An operator then deletes keys.
 func TestFormat2_GarbageIsFreedWhileTheMoveWaits(t *testing.T) {
 	fs := disk.New()
-	o := Options{FS: fs, Dir: testDir, SegmentBytes: 1_000_000, DisableAutomaticCompactions: true, InEngine: true}
-	s, err := Open(o)
-	require.NoError(t, err)
-	noisy(t, s, 60)
-	require.NoError(t, s.Close())
-	o.InEngine = false
-	s, err = Open(o)
-	require.NoError(t, err)
+	o := Options{FS: fs, Dir: testDir, SegmentBytes: 1_000_000, DisableAutomaticCompactions: true}
+	s := openUnmoved(t, o, 60)
 	for range 2 {
-		_, err = s.adopt(nil) // ten records
+		_, err := s.adopt(nil) // ten records
 		require.NoError(t, err)
 	}
 	for main := int64(61); main <= 80; main++ {
@@ -112,7 +105,7 @@ func TestFormat2_GarbageIsFreedWhileTheMoveWaits(t *testing.T) {
 
 	fs.SetCapacity(0)
 	require.NoError(t, s.Close())
-	s, err = Open(o)
+	s, err := Open(o)
 	require.NoError(t, err)
 	require.NoError(t, s.tidy())
 	require.False(t, s.inEngine.Load())
