@@ -40,6 +40,8 @@ type part struct {
 	entries []entry
 	end     int64 // the end of the records
 	last    Revision
+	// unneeded is set if Open has found no needed record in the segment.
+	unneeded bool
 }
 
 // covers reports whether r is in the part's range of revisions.

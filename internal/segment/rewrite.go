@@ -232,25 +232,6 @@ func (l *Log) sealed() (*Reader, []part, error) {
 	return r, parts, nil
 }
 
-// Adopt writes a segment with records from outside the log. fill adds them, in their order, and returns the exclusive upper bound of their
-// main revisions. The segment is durable when Adopt returns.
-func (l *Log) Adopt(from int64, fill func(add func(*Record) error) (to int64, err error)) error {
-	l.adopting(true)
-	defer l.adopting(false)
-	l.rewriting.Lock()
-	defer l.rewriting.Unlock()
-	return l.replace(nil, from, fill)
-}
-
-// adopting records whether an Adopt is running. While it runs, Drop may be called for records that are not
-// in a segment yet.
-func (l *Log) adopting(runs bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.adopting = runs
-	l.dropLate()
-}
-
 // ErrNotReplaced is returned (wrapped) if a new segment could not be written. The old ones stay.
 var ErrNotReplaced = errors.New("segment: no new segment could be written")
 

@@ -114,6 +114,39 @@ func TestFormat2_GarbageIsFreedWhileTheMoveWaits(t *testing.T) {
 }
 
 // On a small disk, all records may be in the segment that is being written.
+// A crash leaves a portion in a segment and in the engine. The disk has room for only one such segment.
+func TestFormat2_MoveAfterACrashNeedsNoMoreRoom(t *testing.T) {
+	fs := disk.New()
+	o := Options{FS: fs, Dir: testDir, DisableAutomaticCompactions: true}
+	s := openUnmoved(t, o, 60)
+	put(t, s, 61, "written after the upgrade")
+	require.NoError(t, s.Flush())
+	want := scan(t, s.Records(Revision{}, Revision{}))
+	require.NoError(t, s.records.Adopt(1, func(add func(*segment.Record) error) (int64, error) {
+		c := s.Records(Revision{}, Revision{Main: 61})
+		for c.Next() {
+			value, err := c.Value()
+			require.NoError(t, err)
+			require.NoError(t, add(&segment.Record{Revision: c.Revision(), Value: value}))
+		}
+		return 61, c.Close()
+	}))
+	crashed := fs.CrashImage(disk.LoseAll{})
+	require.NoError(t, s.Close())
+
+	o.FS = crashed
+	s, err := Open(o)
+	require.NoError(t, err)
+	crashed.SetCapacity(crashed.Used() + 2<<20)
+	require.NoError(t, s.tidy())
+	require.False(t, s.inEngine.Load())
+	require.NoError(t, s.Close())
+	s, err = Open(o)
+	require.NoError(t, err)
+	defer s.Close()
+	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
+}
+
 func TestTidy_FreesTheNewestSegmentIfSpaceIsShort(t *testing.T) {
 	fs := disk.New()
 	s := open(t, fs)
