@@ -56,10 +56,12 @@ type WatchChan <-chan WatchResponse
 // it cannot continue, because the history was compacted (errs.Compacted) or a permission is missing, the last
 // response is Canceled and has the error. When ctx ends, the channel is closed.
 //
-// Watches with the same outgoing metadata share a stream, up to 1,000 watches per stream. Only the cancellation and
-// the outgoing metadata of ctx reach the member. A watch that is not read does not delay others. The client buffers
-// its events until they exceed 256 KiB, and requests later events once the buffered ones have been read. From
-// then on, the watch may also use 32 MiB that all watches of the client share.
+// Watches with the same outgoing metadata share a stream, up to 1,000 watches per stream. After the token of
+// a stream has ended, new watches get another one. Only the cancellation and the outgoing metadata of ctx reach the member.
+//
+// A watch that is not read does not delay others. The client buffers its events until they exceed 256 KiB, and
+// requests later events once the buffered ones have been read. From then on, the watch may also use 32 MiB that all
+// watches of the client share.
 func (c *Client) Watch(ctx context.Context, key string, options ...OpOption) WatchChan {
 	op := newOp(kindWatch, key, options)
 	if op.err != nil {
