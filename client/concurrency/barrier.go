@@ -17,22 +17,19 @@ import (
 type Barrier struct {
 	s    *Session
 	name string
-	held bool
 	user *user // of the last Hold; nil after a successful Release
 }
 
 // NewBarrier returns the barrier with this name. The session does not hold it.
 func NewBarrier(s *Session, name string) *Barrier { return &Barrier{s: s, name: name} }
 
-// Hold closes the barrier. If the session has ended, Hold fails, even if it has succeeded before.
+// Hold closes the barrier. Each call writes the session's key, because another client may have deleted it.
+// A failed Hold does not end an earlier one.
 func (b *Barrier) Hold(ctx context.Context) error {
-	if b.held && b.s.alive.Err() == nil {
-		return nil
-	}
 	u, _, err := b.s.join(ctx, b.name)
 	if err == nil {
 		b.s.forget(b.user)
-		b.held, b.user = true, u
+		b.user = u
 	}
 	return err
 }
@@ -43,7 +40,6 @@ func (b *Barrier) Release(ctx context.Context) error {
 	if b.user == nil {
 		return nil
 	}
-	b.held = false // a failed call may have deleted the key, too
 	if err := b.s.part(ctx, b.user); err != nil {
 		return err
 	}

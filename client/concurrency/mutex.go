@@ -58,6 +58,7 @@ func (m *Mutex) get(ctx context.Context, get func(context.Context, recipe.KV, re
 		return errors.Join(asExpired(err, ErrSessionExpired), m.s.unuse(u))
 	}
 	m.s.forget(m.user) // of an earlier call
+	m.s.noteWon(u, o.Revision)
 	m.held, m.user = o, u
 	return nil
 }

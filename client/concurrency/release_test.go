@@ -99,7 +99,7 @@ func TestBarrier_HoldAfterAFailedRelease(t *testing.T) {
 	require.NoError(t, net.deliver())
 	require.Equal(t, 1, countKeys(t, c, "b/"))
 
-	require.NoError(t, b.Hold(ended(t)))
+	require.NoError(t, b.Hold(within(t)))
 	require.NoError(t, b.Release(within(t)))
 	require.Zero(t, countKeys(t, c, "b/"), "one Release ends repeated holds")
 }
@@ -140,4 +140,16 @@ func TestOrphan_LaterUsersDoNotKeepTheKeyOfAnUnlock(t *testing.T) {
 	concurrency.ResumeElection(s, "x", "x/gone", 1) // a user that stays, unlike that of a Lock, which fails at once
 	require.NoError(t, m.Unlock(within(t)))
 	require.Zero(t, countKeys(t, c, "x/"))
+}
+
+func TestMutex_UnlockKeepsTheLockOfAnEarlierMutex(t *testing.T) {
+	c := connect(t, open(t))
+	s := session(t, c)
+	earlier, later := concurrency.NewMutex(s, "lock"), concurrency.NewMutex(s, "lock")
+	require.NoError(t, earlier.Lock(within(t)))
+	require.NoError(t, later.Lock(within(t)))
+	require.NoError(t, later.Unlock(within(t)))
+	require.Equal(t, 1, countKeys(t, c, "lock/"))
+	require.NoError(t, earlier.Unlock(within(t)))
+	require.Zero(t, countKeys(t, c, "lock/"))
 }

@@ -36,7 +36,8 @@ type Session struct {
 func (s *Session) ticket(name, value string) recipe.Ticket {
 	return recipe.Ticket{
 		Name: []byte(name), Lease: int64(s.lease), Value: []byte(value), Go: func(do func()) { s.tasks.Go(do) }, Session: s.alive,
-		Late: func() { _ = s.releaseKey(s.alive, name) }, // the call has returned, so the error is dropped
+		Written: func(created int64) { s.forgetLost(name, created) },
+		Late:    func() { _ = s.releaseKey(s.alive, name) }, // the call has returned, so the error is dropped
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // user is a waiting call, or a held lock, leadership or barrier. The session keeps its key for a name while the name has users.
 type user struct {
 	name string
-	won  int64 // the creation revision of the key of a leadership, or 0; guarded by Session.mu
+	won  int64 // the creation revision of the key of a lock or leadership, or 0; guarded by Session.mu
 	// tooLate is set if the session had ended before the call. Such a user writes no key, and keeps none.
 	tooLate bool
 	// stopRetry ends the retries of a failed release. It is nil before such a failure.
@@ -57,7 +57,7 @@ func (s *Session) forget(u *user) {
 	}
 }
 
-// noteWon records that u leads with the key that was created at revision.
+// noteWon records that u holds a lock or leadership with the key that was created at revision.
 func (s *Session) noteWon(u *user, revision int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,6 +69,14 @@ func (s *Session) forgetLeaders(u *user) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.mu.users[u.name], func(other *user, _ struct{}) bool { return u.won != 0 && other.won == u.won })
+}
+
+// forgetLost removes the users that won a name before its key was created anew at revision. Another client has deleted their key.
+// They may not have noticed that, and would keep the new key in the queue.
+func (s *Session) forgetLost(name string, revision int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.mu.users[name], func(u *user, _ struct{}) bool { return u.won != 0 && u.won < revision })
 }
 
 // join writes the session's key for a name, and returns a new user of that key.
