@@ -80,8 +80,20 @@ func TestFormat2_RecordsMoveIntoSegments(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// A crash leaves a moved segment, and its records in the engine. The second move begins one record later, so its
-// segment overlaps the first one and ends after it.
+// copyIntoSegment does the first half of a move for the records below a main revision: they stay in the engine, too.
+func copyIntoSegment(t *testing.T, s *Store, to int64) {
+	require.NoError(t, s.records.Adopt(1, func(add func(*segment.Record) error) (int64, error) {
+		c := s.Records(Revision{}, Revision{Main: to})
+		for c.Next() {
+			value, err := c.Value()
+			require.NoError(t, err)
+			require.NoError(t, add(&segment.Record{Revision: c.Revision(), Value: value}))
+		}
+		return to, c.Close()
+	}))
+}
+
+// A crash leaves a moved segment, and its records in the engine. The second move begins one record later.
 func TestFormat2_MoveAfterACrashAndACompactionLosesNothing(t *testing.T) {
 	fs := disk.New()
 	o := Options{FS: fs, Dir: testDir, SegmentBytes: 50 << 10, DisableAutomaticCompactions: true, InEngine: true}
@@ -96,8 +108,7 @@ func TestFormat2_MoveAfterACrashAndACompactionLosesNothing(t *testing.T) {
 	require.NoError(t, err)
 	put(t, s, 301, strings.Repeat("x", 1000))
 	require.NoError(t, s.Flush())
-	_, err = s.adopt(nil)
-	require.NoError(t, err)
+	copyIntoSegment(t, s, 53)
 	o.FS = fs.CrashImage(disk.LoseAll{})
 	require.NoError(t, s.Close())
 

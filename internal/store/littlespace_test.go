@@ -122,15 +122,7 @@ func TestFormat2_MoveAfterACrashNeedsNoMoreRoom(t *testing.T) {
 	put(t, s, 61, "written after the upgrade")
 	require.NoError(t, s.Flush())
 	want := scan(t, s.Records(Revision{}, Revision{}))
-	require.NoError(t, s.records.Adopt(1, func(add func(*segment.Record) error) (int64, error) {
-		c := s.Records(Revision{}, Revision{Main: 61})
-		for c.Next() {
-			value, err := c.Value()
-			require.NoError(t, err)
-			require.NoError(t, add(&segment.Record{Revision: c.Revision(), Value: value}))
-		}
-		return 61, c.Close()
-	}))
+	copyIntoSegment(t, s, 61)
 	crashed := fs.CrashImage(disk.LoseAll{})
 	require.NoError(t, s.Close())
 
