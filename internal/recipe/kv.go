@@ -102,7 +102,7 @@ type Ticket struct {
 	// the call is cancelled while its write is pending, Late is called when that write has finished. If Late is
 	// nil, the call deletes the key itself, unless another call with the same lease may be using it.
 	Late func()
-	// Written, if set, is called with the creation revision of the key after each write of it, and before Late.
+	// Written, if set, is called with the creation revision of the key after each acknowledged write, and before Late.
 	Written func(created int64)
 	// Go, if set, starts the goroutine that writes the key. That goroutine may outlive a cancelled call by up to
 	// twice leaveTimeout: once for the write, once for the deletion. Once Session has ended, Go need not start

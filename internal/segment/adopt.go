@@ -18,7 +18,7 @@ func (l *Log) DeleteUnneeded(rest func()) error {
 	l.rewriting.Lock()
 	r, parts, err := l.sealed()
 	if err == nil {
-		if unneeded := slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return !p.unneeded }); len(unneeded) > 0 {
+		if unneeded := slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return p.last != Revision{} }); len(unneeded) > 0 {
 			l.install(unneeded, nil)
 		}
 		r.Close()

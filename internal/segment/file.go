@@ -38,10 +38,8 @@ type part struct {
 	*file
 	to      int64 // 0: no bound
 	entries []entry
-	end     int64 // the end of the records
-	last    Revision
-	// unneeded is set if Open has found no needed record in the segment.
-	unneeded bool
+	end     int64    // the end of the records
+	last    Revision // zero if Open has found no needed record
 }
 
 // covers reports whether r is in the part's range of revisions.

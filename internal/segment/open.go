@@ -130,7 +130,7 @@ func (o *opener) arrange() error {
 			return err
 		}
 		if !ok || needed.Main < p.from {
-			needed, p.unneeded = Revision{}, true
+			needed = Revision{} // the whole segment is garbage
 		}
 		if p.to == 0 && p.index != 0 { // a crash may have left this segment open
 			if err := p.checkFooter(needed); err != nil {

@@ -113,7 +113,6 @@ func TestFormat2_GarbageIsFreedWhileTheMoveWaits(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// On a small disk, all records may be in the segment that is being written.
 // A crash leaves a portion in a segment and in the engine. The disk has room for only one such segment.
 func TestFormat2_MoveAfterACrashNeedsNoMoreRoom(t *testing.T) {
 	fs := disk.New()
@@ -139,6 +138,7 @@ func TestFormat2_MoveAfterACrashNeedsNoMoreRoom(t *testing.T) {
 	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
 }
 
+// On a small disk, all records may be in the segment that is being written.
 func TestTidy_FreesTheNewestSegmentIfSpaceIsShort(t *testing.T) {
 	fs := disk.New()
 	s := open(t, fs)
