@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"strings"
 	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
@@ -317,12 +318,29 @@ func (s *Service) authenticate(ctx context.Context, stream *rpc.Stream) error {
 	if err := receiveOwn(stream, &r); err != nil {
 		return err
 	}
+	s.shortenLogin(&r)
 	token, revision, err := s.logIn(ctx, stream, r.Name, r.Password)
 	if err != nil {
 		s.logRefusal(stream, r.Name, err)
 		return toStatus(passwordError(err))
 	}
 	return stream.Send(&etcdserverpb.AuthenticateResponse{Header: s.protoHeader(revision), Token: token})
+}
+
+// shortenLogin cuts a password or name that is too long to match, so that a waiting login needs little memory.
+// The login still fails, after the usual time.
+func (s *Service) shortenLogin(r *etcdserverpb.AuthenticateRequest) {
+	if len(r.Password) > password.MaxLength {
+		r.Password = strings.Clone(r.Password[:password.MaxLength+1])
+	}
+	if len(r.Name) <= longestName {
+		return
+	}
+	if u, ok := s.c.Machine.View().Auth.User(r.Name); ok { // upstream does not limit names
+		r.Name = u.Name
+	} else {
+		r.Name = r.Name[:longestName] + "\xff" // invalid UTF-8, so it is not the name of another user
+	}
 }
 
 // logIn verifies a password and issues a token. If the user's hash has changed by the time the
