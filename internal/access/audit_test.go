@@ -1,19 +1,27 @@
 package access
 
 import (
+	"context"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/test/bufconn"
 
 	pb "etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/lockpb"
 	"etcd.alt/internal/audit"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/mvcc"
+	"etcd.alt/internal/rpc"
+	"etcd.alt/test/bubble"
 )
 
 // An unauthenticated client chooses the size of its Authenticate request. Since only the number
@@ -56,4 +64,39 @@ func TestAudit_RecordsARequestThatIsDecodedAfterItsCallHasEnded(t *testing.T) {
 	written, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.Regexp(t, `"key":"late".*"verdict":"Canceled"`, string(written))
+}
+
+// The deadline of a call may pass between the last check of the RPC engine and the start of the record. That
+// record is never written, so the request must have no effect.
+func TestAudit_RunsNoCallThatEndedBeforeItsRecordBegan(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := newMember(t, false)
+		log, err := audit.Open(filepath.Join(t.TempDir(), "audit"), nil)
+		require.NoError(t, err)
+		defer log.Close()
+		m.g.c.Audit = log
+		ran := false
+		m.handler = func(CallInfo) error { ran = true; return nil }
+		checked, returned := m.g.Checked(m.method(optionalToken)), make(chan struct{})
+		late := rpc.Method{Path: optionalToken, Inline: func(c *rpc.Call) {
+			defer close(returned)
+			time.Sleep(2 * time.Second)
+			checked.Inline(c)
+		}}
+		server, err := rpc.NewServer(rpc.Options{Methods: []rpc.Method{late}, NewState: NewConnState, Ended: m.g.Ended})
+		require.NoError(t, err)
+		defer server.Close()
+		listener := bufconn.Listen(64 << 10)
+		go server.Serve(listener)
+		conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
+		require.NoError(t, err)
+		defer conn.Close()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Error(t, conn.Invoke(ctx, optionalToken, &pb.RangeRequest{}, &pb.RangeResponse{}))
+		<-returned
+		require.False(t, ran)
+	})
 }

@@ -61,6 +61,10 @@ func (g *Guard) Checked(m rpc.Method) rpc.Method {
 		inline := g.authorizeUnary(required, m.Inline)
 		m.Inline = func(c *rpc.Call) {
 			g.beginAudit(required, c)
+			if g.c.Audit != nil && c.Finished() { // it may have ended before it had a record, so it must have no effect
+				c.Fail(codes.DeadlineExceeded, context.DeadlineExceeded.Error())
+				return
+			}
 			if err := g.precheck(&row, c); err != nil {
 				g.c.Fail(c, err)
 				return
