@@ -77,6 +77,7 @@ type Keeper struct {
 	revoking  int           // number of leases that are being revoked
 	deleting  int           // number of their keys
 	slot      time.Duration // when the next checkpoint may be written
+	extended  time.Duration // end of the extension of Promote or Reset
 	confirmed time.Duration // last confirmation of the leadership, or last timely tick
 	proven    time.Duration // last confirmation of the leadership
 	missed    time.Duration // ticks count again after a confirmation from this time on
@@ -86,7 +87,7 @@ type Keeper struct {
 type tenure struct {
 	id       int64
 	ttl      time.Duration
-	deadline time.Duration // when the lease ends; it never decreases
+	deadline time.Duration // when the lease ends; it decreases only if a renewal ends the delay of unpile
 	logged   time.Duration // the remaining TTL in the log, as far as known
 	keys     int32         // the number of keys, counted when revoking was set
 	revoking bool          // its revocation is pending
@@ -149,7 +150,7 @@ func (k *Keeper) ExpectedTerm() uint64 { return k.expected }
 // Promote starts the clock for the leases of v, when the leader has applied an entry of its own
 // term. Each lease gets its remaining TTL from the log plus the extension. The TTL of a lease
 // that was granted since BecomeLeader counts from the grant. If there are very many leases,
-// their deadlines are spread out.
+// their deadlines are spread out until they are renewed.
 //
 // The first renewal needs ConfirmLeader, because the member may have been suspended and replaced since its election.
 func (k *Keeper) Promote(term uint64, v *View, now time.Duration) {
@@ -159,10 +160,11 @@ func (k *Keeper) Promote(term uint64, v *View, now time.Duration) {
 	}
 	k.Demote()
 	k.term, k.confirmed, k.proven = term, k.tooOld(now), k.tooOld(now)
+	k.extended = after(now, k.pace.Extension)
 	k.held = make(map[int64]*tenure, v.Len())
 	k.queue = make(queue, 0, v.Len())
 	v.Each(func(l Lease) bool {
-		from := after(now, k.pace.Extension)
+		from := k.extended
 		if granted, own := young[l.ID]; own {
 			from = granted
 		}
@@ -231,6 +233,11 @@ func (k *Keeper) applyYoung(changes []Change, now time.Duration) {
 // earlier.
 func (k *Keeper) heard(t *tenure, left time.Duration) {
 	t.logged = left
+	k.advance(t)
+}
+
+// advance moves a lease forward in the queue if it needs attention earlier than planned.
+func (k *Keeper) advance(t *tenure) {
 	if at := t.next(); at < t.at && !t.revoking && !t.slotted {
 		t.at = at
 		heap.Fix(&k.queue, t.place)
@@ -269,6 +276,10 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 			heap.Fix(&k.queue, t.place)
 		}
 		return 0, Ended, 0
+	}
+	if latest := after(max(now, k.extended), t.ttl); t.deadline > latest { // unpile has delayed it
+		t.deadline = latest
+		k.advance(t)
 	}
 	// Its place in the queue stays; Look corrects it.
 	t.deadline = max(t.deadline, after(now, t.ttl))
@@ -348,9 +359,10 @@ func (k *Keeper) RequireCheckpoint(id int64) {
 // Reset gives the full TTL and the extension to each lease that may have less than its full TTL in the log, unless it has
 // ended. It returns these leases, for checkpoints with the full TTL.
 func (k *Keeper) Reset(now time.Duration) (leases []Lease) {
+	k.extended = after(now, k.pace.Extension)
 	for _, t := range k.queue {
 		if t.short && !t.revoking && now < t.deadline {
-			t.deadline = max(t.deadline, after(after(now, k.pace.Extension), t.ttl))
+			t.deadline = max(t.deadline, after(k.extended, t.ttl))
 			leases = append(leases, Lease{ID: t.id, TTL: int64(t.ttl / time.Second)})
 		}
 	}

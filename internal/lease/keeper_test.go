@@ -2,6 +2,7 @@ package lease
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -516,6 +517,40 @@ func TestRenewal_NeverShortensALease(t *testing.T) {
 	k := promoted(Pace{Extension: time.Second}, Lease{1, 10, 0})
 	k.Renew(1, 0)
 	left, _ := k.Left(1, 0)
+	require.Equal(t, 11*time.Second, left)
+}
+
+// A client that fails after a renewal must not keep its lock until the end of the spread.
+func TestRenewal_EndsTheDelayOfASpreadLease(t *testing.T) {
+	const last = 20 * spread
+	var all []Lease
+	for id := range int64(last) {
+		all = append(all, Lease{id + 1, 10, 0})
+	}
+	for renewed, end := range map[time.Duration]time.Duration{0: 11 * time.Second, 3 * time.Second: 13 * time.Second} {
+		k := promoted(Pace{Extension: time.Second, Revokes: last, Looks: 2 * last}, all...)
+		k.ConfirmLeader(renewed)
+		_, outcome, _ := k.Renew(last, renewed)
+		require.Equal(t, Renewed, outcome)
+		left, _ := k.Left(last, renewed)
+		require.Equal(t, end-renewed, left)
+		revokes := func(now time.Duration) (found bool) {
+			for due := (Due{More: true}); due.More; {
+				due = k.Look(now, noKeys)
+				found = found || slices.Contains(due.Revoke, last)
+			}
+			return found
+		}
+		require.False(t, revokes(end-1))
+		require.True(t, revokes(end))
+	}
+}
+
+func TestRenewal_KeepsTheExtensionOfAReset(t *testing.T) {
+	k := promoted(Pace{Extension: time.Second}, Lease{1, 10, 5})
+	k.Reset(2 * time.Second)
+	k.Renew(1, 2*time.Second)
+	left, _ := k.Left(1, 2*time.Second)
 	require.Equal(t, 11*time.Second, left)
 }
 
