@@ -3,6 +3,7 @@ package grpcproxy
 import (
 	"bytes"
 	"context"
+	"math"
 	"strings"
 	"sync"
 	"time"
@@ -39,6 +40,7 @@ type cache struct {
 	// revision is the highest one in the answers to recent writes, and wrote the time of that answer.
 	revision int64
 	wrote    time.Time
+	revoked  time.Time // when the last call in revoking succeeded
 }
 
 // question is a range request of an identity.
@@ -91,6 +93,9 @@ func (c *cache) ask(q question, keys keyRange) (answer raw, asked cached) {
 	asked = cached{keys: keys, at: now, number: c.number}
 	if now.Sub(c.wrote) < freshness {
 		asked.least = c.revision
+	}
+	if now.Sub(c.revoked) < freshness {
+		asked.least = math.MaxInt64
 	}
 	return nil, asked
 }
@@ -166,6 +171,9 @@ func (c *cache) changed(path string, request []byte, revision int64) {
 	if revision > c.revision || now.Sub(c.wrote) >= freshness { // a restore may lower the revision
 		c.revision, c.wrote = revision, now
 	}
+	if revision > 0 && revoking[path] {
+		c.revoked = now
+	}
 	idle := now.Sub(c.asked) >= freshness
 	if idle {
 		c.number++
@@ -188,6 +196,18 @@ func (c *cache) changed(path string, request []byte, revision int64) {
 		}
 		c.mu.Unlock()
 	}
+}
+
+// revoking has the methods that may remove a permission. They do not raise the revision, so an answer does not show
+// whether its member has applied them. After such a call, no answer is cached for freshness.
+var revoking = map[string]bool{
+	"/etcdserverpb.Auth/AuthEnable":           true,
+	"/etcdserverpb.Auth/UserDelete":           true,
+	"/etcdserverpb.Auth/UserChangePassword":   true,
+	"/etcdserverpb.Auth/UserRevokeRole":       true,
+	"/etcdserverpb.Auth/RoleDelete":           true,
+	"/etcdserverpb.Auth/RoleGrantPermission":  true, // replaces the permission for the same range
+	"/etcdserverpb.Auth/RoleRevokePermission": true,
 }
 
 // allKeys is a range with every key.

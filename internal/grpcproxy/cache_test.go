@@ -1,11 +1,17 @@
 package grpcproxy
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
 )
@@ -144,5 +150,36 @@ func TestCache_KeepsNoAnswerFromBeforeAWrite(t *testing.T) {
 		c.store(q, asked, encoded(t, &etcdserverpb.RangeResponse{Header: &etcdserverpb.ResponseHeader{Revision: revision}}))
 		answer, _ := c.ask(q, keys)
 		require.Equal(t, revision == 10, answer != nil, revision)
+	}
+}
+
+// A change of permissions has no revision, so the answer of a member that lags looks current.
+func TestCache_KeepsNoAnswerFromBeforeARevocation(t *testing.T) {
+	for _, method := range []string{"AuthEnable", "UserDelete", "UserChangePassword", "UserRevokeRole", "RoleDelete", "RoleGrantPermission", "RoleRevokePermission"} {
+		t.Run(method, func(t *testing.T) {
+			var applied atomic.Bool // by the member that answers ranges
+			r := to(t, fakeMember(t, func(s grpc.ServerStream) error {
+				if path, _ := grpc.MethodFromServerStream(s); path == rangePath && applied.Load() {
+					return status.Error(errs.Status(errs.PermissionDenied))
+				}
+				return s.SendMsg(&etcdserverpb.RangeResponse{Header: &etcdserverpb.ResponseHeader{Revision: 5}})
+			}))
+			var seconds atomic.Int64
+			r.p.cache.mu.Lock()
+			r.p.cache.now = func() time.Time { return time.Unix(1000+seconds.Load(), 0) }
+			r.p.cache.mu.Unlock()
+			get := func() error {
+				return r.conn.Invoke(r.ctx, rangePath, &etcdserverpb.RangeRequest{Key: []byte("k"), Serializable: true}, &etcdserverpb.RangeResponse{})
+			}
+			require.NoError(t, r.conn.Invoke(r.ctx, "/etcdserverpb.Auth/"+method, &emptypb.Empty{}, &emptypb.Empty{}))
+			require.NoError(t, get())
+			applied.Store(true)
+			require.Equal(t, codes.PermissionDenied, status.Code(get()))
+
+			applied.Store(false)
+			seconds.Add(1)
+			require.NoError(t, get())
+			require.Equal(t, 1, r.p.cache.size(), "answers are cached again")
+		})
 	}
 }
