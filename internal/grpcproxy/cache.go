@@ -21,6 +21,8 @@ const (
 	// keptWrites is how many recent writes are recorded. A cached answer is not used if a write since its last
 	// validation is no longer recorded.
 	keptWrites = 1024
+	// keptKeyBytes bounds the key and range end of a recorded write. A write with longer ones invalidates all answers.
+	keptKeyBytes = 4 << 10
 )
 
 // cache has answers to serializable ranges. An answer is used only for the identity that requested it. It expires after
@@ -188,6 +190,9 @@ func (c *cache) changed(path string, request []byte, revision int64) {
 		keys = written(path, request)
 	}
 	for _, r := range keys {
+		if cap(r.key)+cap(r.end) > keptKeyBytes {
+			r = allKeys
+		}
 		c.mu.Lock()
 		c.number++
 		c.writes[c.number%keptWrites] = r

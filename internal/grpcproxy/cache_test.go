@@ -1,6 +1,7 @@
 package grpcproxy
 
 import (
+	"bytes"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -182,4 +183,27 @@ func TestCache_KeepsNoAnswerFromBeforeARevocation(t *testing.T) {
 			require.Equal(t, 1, r.p.cache.size(), "answers are cached again")
 		})
 	}
+}
+
+func TestCache_KeepsNoLongKeysOfWrites(t *testing.T) {
+	c := newCache()
+	c.now = func() time.Time { return time.Unix(1000, 0) }
+	q, keys := question{request: "request"}, keyRange{key: bytes.Repeat([]byte("k"), 128<<10)}
+	_, asked := c.ask(q, keys)
+	c.store(q, asked, raw("answer"))
+	put := encoded(t, &etcdserverpb.PutRequest{Key: keys.key})
+	c.changed(putPath, put, 0)
+	answer, _ := c.ask(q, keys)
+	require.Nil(t, answer)
+
+	del := encoded(t, &etcdserverpb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: keys.key})
+	for range keptWrites / 2 {
+		c.changed(putPath, put, 0)
+		c.changed(deletePath, del, 0)
+	}
+	kept := 0
+	for _, r := range c.writes {
+		kept += cap(r.key) + cap(r.end)
+	}
+	require.Less(t, kept, cacheBytes/8)
 }
