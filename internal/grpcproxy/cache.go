@@ -118,7 +118,12 @@ func (c *cache) unchanged(had *cached) bool {
 
 func (c *cache) drop(q question, had *cached) {
 	delete(c.answers, q)
-	c.bytes -= len(had.answer) + len(q.request)
+	c.bytes -= had.size(q)
+}
+
+// size returns the bytes that the answer to q counts against cacheBytes. Each call may have its own copy of a token.
+func (a *cached) size(q question) int {
+	return len(a.answer) + len(a.keys.key) + len(a.keys.end) + len(q.request) + len(q.by.token) + len(q.by.authorization)
 }
 
 // store caches the answer of a member. asked is the result of ask.
@@ -137,11 +142,11 @@ func (c *cache) store(q question, asked cached, answer raw) {
 			}
 		}
 	}
-	size := len(answer) + len(q.request)
+	asked.answer = answer
+	size := asked.size(q)
 	if now.Sub(asked.at) >= freshness || c.answers[q] != nil || c.bytes+size > cacheBytes {
 		return
 	}
-	asked.answer = answer
 	c.answers[q] = &asked
 	c.bytes += size
 }

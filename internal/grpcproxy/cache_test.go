@@ -2,6 +2,8 @@ package grpcproxy
 
 import (
 	"bytes"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -206,4 +208,34 @@ func TestCache_KeepsNoLongKeysOfWrites(t *testing.T) {
 		kept += cap(r.key) + cap(r.end)
 	}
 	require.Less(t, kept, cacheBytes/8)
+}
+
+func TestCache_CountsTokensAndKeys(t *testing.T) {
+	const size = 32 << 10
+	long := strings.Repeat("x", size)
+	for name, one := range map[string]struct {
+		by   identity
+		keys keyRange
+	}{
+		"token":         {by: identity{token: long}},
+		"authorization": {by: identity{authorization: long}},
+		"key":           {keys: keyRange{key: []byte(long)}},
+		"range end":     {keys: keyRange{end: []byte(long)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			now := time.Unix(1000, 0)
+			c := newCache()
+			c.now = func() time.Time { return now }
+			for i := range 2 * cacheBytes / size {
+				q := question{one.by, strconv.Itoa(i)}
+				_, asked := c.ask(q, one.keys)
+				c.store(q, asked, raw("answer"))
+			}
+			require.LessOrEqual(t, c.size()*size, cacheBytes)
+
+			now = now.Add(freshness)
+			c.store(question{}, cached{}, nil) // removes the old answers
+			require.Zero(t, c.bytes)
+		})
+	}
 }
