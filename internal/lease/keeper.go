@@ -63,7 +63,7 @@ const (
 )
 
 // Keeper is the leader's clock for the leases. All times are durations since one fixed moment that the caller
-// chooses. A Keeper that is not promoted has no leases.
+// chooses. The times of renewals must not decrease. A Keeper that is not promoted has no leases.
 type Keeper struct {
 	pace  Pace
 	term  uint64
