@@ -166,14 +166,15 @@ func (l *LocalCall) CloseSend() {
 		call.Fail(codes.Internal, "cardinality violation: received no request message from non-client-streaming RPC")
 		return
 	}
-	call.payload = l.sent
+	size := len(l.sent)
+	call.payload, l.sent = l.sent, nil
 	if l.runInline() && c.s.opt.OnBurstHandled != nil {
 		c.s.opt.OnBurstHandled()
 	}
 	c.mu.Lock()
 	st := c.mu.counters.of(call.m)
 	st.ReceivedMsgs++
-	st.ReceivedBytes += uint64(len(l.sent))
+	st.ReceivedBytes += uint64(size)
 	c.mu.Unlock()
 	if !call.whole {
 		call.payload = nil
