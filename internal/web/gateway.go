@@ -215,11 +215,15 @@ func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin 
 	}
 }
 
+// largeRequest is the size in JSON above which a request does not leave its buffer to the next one.
+const largeRequest = 64 << 10
+
 // requests converts the JSON values of a body to messages. limit is the maximum size of each value in bytes.
 type requests struct {
 	method      *wire.Method
 	body        io.ReadCloser
 	json        *json.Decoder
+	ahead       []byte // input that an earlier decoder has read but not used
 	limit, left int64
 }
 
@@ -231,6 +235,13 @@ func newRequests(m *wire.Method, body io.ReadCloser, limit int64) *requests {
 
 // Read reads the body for the decoder.
 func (b *requests) Read(p []byte) (int, error) {
+	if len(b.ahead) > 0 {
+		n := copy(p, b.ahead)
+		if b.ahead = b.ahead[n:]; len(b.ahead) == 0 {
+			b.ahead = nil
+		}
+		return n, nil
+	}
 	if b.left <= 0 {
 		return 0, status.Errorf(codes.ResourceExhausted, "the request is larger than %d bytes", b.limit)
 	}
@@ -259,11 +270,16 @@ func (b *requests) only(call *rpc.LocalCall) error {
 func (b *requests) next() ([]byte, error) {
 	var raw json.RawMessage
 	b.left = b.limit
+	begin := b.json.InputOffset()
 	if err := b.json.Decode(&raw); err != nil {
 		if _, ours := status.FromError(err); ours || errors.Is(err, io.EOF) {
 			return nil, err
 		}
 		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if b.json.InputOffset()-begin > largeRequest { // a decoder never shrinks its buffer, and a stream may last for days
+		unused, _ := io.ReadAll(b.json.Buffered()) // it reads from memory
+		b.ahead, b.json = append(unused, b.ahead...), json.NewDecoder(b)
 	}
 	m := b.method.Request.New().Interface()
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(raw, m); err != nil {
