@@ -364,6 +364,20 @@ func TestConn_EndsIfTheServerStaysSilent(t *testing.T) {
 	require.Equal(t, time.Hour+drainTimeout, lifetime(t, Keepalive{}))
 }
 
+// A load balancer may accept a connection for a server that hangs. Such a connection never gets a call.
+func TestConn_EndsIfTheServerSendsNoSettings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		go io.Copy(io.Discard, server)
+		began := time.Now()
+		listed, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		err := newConn(client, "test", func(*conn, bool) {}).serve(Keepalive{Time: 10 * time.Second, Timeout: 20 * time.Second}, listed.Done())
+		require.Equal(t, 30*time.Second, time.Since(began))
+		require.ErrorIs(t, err, errSilent)
+	})
+}
+
 // lifetime returns how long a connection with an open call lasts. Its server answers only one ping, and is removed
 // after an hour.
 func lifetime(t *testing.T, k Keepalive) (lasted time.Duration) {

@@ -253,7 +253,8 @@ func (c *conn) control(frame []byte) {
 	c.flush()
 }
 
-// routineProbe pings a server that is silent while calls are open, and closes the connection if it stays silent.
+// routineProbe pings a server that is silent while calls are open, or before its first SETTINGS frame. It closes the
+// connection if the server stays silent.
 func (c *conn) routineProbe(k Keepalive, stop chan struct{}) {
 	pinged := int64(-1) // c.read at the last ping
 	var due time.Time   // the deadline of its answer
@@ -264,10 +265,10 @@ func (c *conn) routineProbe(k Keepalive, stop chan struct{}) {
 			return
 		}
 		c.mu.Lock()
-		open, read := len(c.mu.calls), c.read.Load()
+		idle, read := c.mu.greeted && len(c.mu.calls) == 0, c.read.Load()
 		c.mu.Unlock()
 		switch silent := c.since(read); {
-		case open == 0:
+		case idle:
 			wait = k.Time
 		case read == pinged:
 			if wait = min(k.Time, time.Until(due)); wait <= 0 {

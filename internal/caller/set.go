@@ -23,7 +23,7 @@ type Target struct {
 	Name    string // the :authority of requests; the certificate must be valid for it
 }
 
-// Keepalive has the settings of probes. A server is probed only while calls are open.
+// Keepalive has the settings of probes. A server is probed only while calls are open, and until it has sent its settings.
 type Keepalive struct {
 	Time    time.Duration // silence after which a server is pinged; 0 for never
 	Timeout time.Duration // silence after the ping that closes the connection
