@@ -111,6 +111,16 @@ func TestRequireLeader_GoesOnAtAMemberThatHasOne(t *testing.T) {
 	}
 }
 
+func TestRequireLeader_ListsLeasesAtAMemberThatHasOne(t *testing.T) {
+	t.Parallel()
+	var refusals atomic.Int64
+	r := between(t, startMember(t), fakeMember(t, refusing(&refusals)))
+	list := ledUnary(leasesPath, &pb.LeaseLeasesRequest{})
+	for refusals.Store(0); refusals.Load() < 3; { // the members take turns
+		require.NoError(t, list(r.ctx, r.conn))
+	}
+}
+
 // Other calls advance the balancer too. A repeated call must still reach the next member.
 func TestRequireLeader_ConcurrentCallsReachTheNextMember(t *testing.T) {
 	t.Parallel()

@@ -252,7 +252,7 @@ func (p *Proxy) forward(ctx context.Context, md metadata.MD, path string, reques
 // invokeLed makes a unary call with invoke. As in passing.send, a member without a leader refuses the call, and
 // the next member gets it. That is limited to methods that such a member refuses before they have any effect.
 func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, request raw) (answer raw, err error) {
-	if p.seeksLeader(0) && (quick[path] || path == authenticatePath) {
+	if p.seeksLeader(0) && (quick[path] || path == authenticatePath || path == leasesPath) {
 		led := withOwnTurn(requireLeader(ctx))
 		for refused := 0; p.seeksLeader(refused); refused++ {
 			if answer, err = invoke(led, path, request); !isNoLeader(err) {
@@ -263,7 +263,10 @@ func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, requ
 	return invoke(ctx, path, request)
 }
 
-const authenticatePath = "/etcdserverpb.Auth/Authenticate"
+const (
+	authenticatePath = "/etcdserverpb.Auth/Authenticate"
+	leasesPath       = "/etcdserverpb.Lease/LeaseLeases"
+)
 
 // bidi describes a stream of any kind: raw messages go both ways.
 var bidi = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
