@@ -3,8 +3,10 @@ package client_test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -108,4 +110,64 @@ func TestLeasing_WriteReturnsTheErrorOfARevokeRequest(t *testing.T) {
 	defer end()
 	_, err = writer.Delete(ctx, "k")
 	require.ErrorContains(t, err, "refused")
+}
+
+// delayedStream delays each request of a stream.
+type delayedStream struct {
+	grpc.ClientStream
+	delay time.Duration
+}
+
+func (s delayedStream) SendMsg(m any) error {
+	time.Sleep(s.delay)
+	return s.ClientStream.SendMsg(m)
+}
+
+// With a round trip for each key, the reader would cache the first keys again before each attempt of the write.
+func TestLeasing_ATransactionOverASlowLinkIsNotStarved(t *testing.T) {
+	const keys, delay = 60, 50 * time.Millisecond
+	c, ctx := open(t)
+	plain, requests := counted(t, c)
+	reader, release := plain.Leasing("leases/")
+	defer release()
+	var puts []client.Op
+	for i := range keys {
+		key := fmt.Sprint("k", i)
+		_, err := c.Put(ctx, key, "old")
+		require.NoError(t, err)
+		awaitCached(t, ctx, reader, requests, key)
+		puts = append(puts, client.OpPut(key, "new"))
+	}
+	unary := func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		time.Sleep(delay)
+		return next(ctx, method, req, res, conn, options...)
+	}
+	stream := func(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		s, err := next(ctx, d, conn, method, options...)
+		return delayedStream{s, delay}, err
+	}
+	far, err := client.New(ctx, client.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(unary), grpc.WithStreamInterceptor(stream)}})
+	require.NoError(t, err)
+	defer far.Close()
+	writer, end := far.Leasing("leases/")
+	defer end()
+
+	writing, stop := context.WithTimeout(ctx, time.Minute)
+	defer stop()
+	var reads sync.WaitGroup
+	reads.Go(func() {
+		for i := 0; writing.Err() == nil; i++ {
+			_, _ = reader.Get(writing, fmt.Sprint("k", i%keys))
+			time.Sleep(time.Millisecond)
+		}
+	})
+	_, err = writer.Txn().Then(puts...).Commit(writing)
+	stop()
+	reads.Wait()
+	require.NoError(t, err)
+	for i := range keys {
+		res, err := reader.Get(ctx, fmt.Sprint("k", i))
+		require.NoError(t, err)
+		require.Equal(t, "new", string(res.Kvs[0].Value))
+	}
 }

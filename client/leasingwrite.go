@@ -204,35 +204,44 @@ func (l *leasing) nameOfEnd(end []byte) []byte {
 // contested, readers cache the first keys again, and the write must start over.
 const maxRevokes = 256
 
-// revoke asks the owner of each leasing key in res to delete it, and waits for the deletions. It deletes this
-// client's own leasing keys directly.
+// revoke asks the owner of each leasing key in res to delete it. It deletes this client's own leasing keys directly.
+//
+// It waits only for the deletions in the span with the latest request; the next attempt of the write finds any other key
+// that is left. A watch for each span would take a round trip each, and the user may lack permission for the keys between spans.
 func (l *leasing) revoke(ctx context.Context, c *Client, res *TxnResponse) error {
-	asked := make([]revokeRequests, len(res.Responses)) // by span, because the user may lack permission for the keys between spans
-	for i, r := range res.Responses {
-		asked[i] = revokeRequests{}
-		for kvs := range slices.Chunk(r.GetResponseRange().Kvs, maxRevokes) {
-			revisions, failures := make([]int64, len(kvs)), make([]error, len(kvs))
-			var calls sync.WaitGroup
-			for k, kv := range kvs {
-				calls.Go(func() { revisions[k], failures[k] = l.revokeKey(ctx, c, kv, res.Header.Revision) })
+	type request struct {
+		kv       *KeyValue
+		ofSpan   revokeRequests
+		revision int64
+		err      error
+	}
+	var all []*request
+	for _, r := range res.Responses {
+		ofSpan := revokeRequests{}
+		for _, kv := range r.GetResponseRange().Kvs {
+			all = append(all, &request{kv: kv, ofSpan: ofSpan})
+		}
+	}
+	latest := &request{}
+	for requests := range slices.Chunk(all, maxRevokes) {
+		var calls sync.WaitGroup
+		for _, r := range requests {
+			calls.Go(func() { r.revision, r.err = l.revokeKey(ctx, c, r.kv, res.Header.Revision) })
+		}
+		calls.Wait()
+		for _, r := range requests {
+			if r.err != nil {
+				return r.err
 			}
-			calls.Wait()
-			for k, kv := range kvs {
-				if failures[k] != nil {
-					return failures[k]
-				}
-				if revisions[k] != 0 {
-					asked[i][string(kv.Key)] = revisions[k]
-				}
+			if r.revision != 0 {
+				r.ofSpan[string(r.kv.Key)] = r.revision
+			}
+			if r.revision > latest.revision {
+				latest = r
 			}
 		}
 	}
-	for _, requests := range asked {
-		if err := requests.await(ctx, c); err != nil {
-			return err
-		}
-	}
-	return nil
+	return latest.ofSpan.await(ctx, c)
 }
 
 // revokeKey sends the revoke request for a leasing key that was read at the revision read. It returns the revision of
