@@ -33,6 +33,7 @@
 //   - The receive window of the connection is credited when a message has been
 //     handled. Bytes of an incomplete message count against Limits.PartialBytes
 //     instead, so that large messages that arrive interleaved cannot block each other.
+//     The engine does not count the bytes of a body that Options.Web has read.
 //   - Control frames (PING and SETTINGS acknowledgements, RST_STREAM, WINDOW_UPDATE)
 //     are sent before any queued DATA.
 //
