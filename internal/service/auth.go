@@ -193,6 +193,9 @@ func (s *Service) userAdd(ctx context.Context, stream *rpc.Stream) error {
 	if err := s.roomForUsers(r); err != nil {
 		return toStatus(err)
 	}
+	if r.Options != nil {
+		r.Options.ProtoReflect().SetUnknown(nil)
+	}
 	who := s.access.LastingCredentialOf(stream)
 	if !r.Options.GetNoPassword() && r.Name != "" {
 		if err := s.hashPassword(ctx, stream, r.Name, &r.Password, &r.HashedPassword); err != nil {
@@ -213,6 +216,13 @@ func (s *Service) userChangePassword(ctx context.Context, stream *rpc.Stream) er
 	if err := receiveOwn(stream, r); err != nil {
 		return err
 	}
+	if len(r.Name) > longestName { // the queue of hashes must not keep it
+		u, ok := s.c.Machine.View().Auth.User(r.Name) // the access check has passed a barrier
+		if !ok {
+			return toStatus(errs.UserNotFound)
+		}
+		r.Name = u.Name // upstream does not limit names
+	}
 	who := s.access.LastingCredentialOf(stream)
 	// The password is hashed even if the user has none in this member's state, which may be
 	// stale. A user that has no password when the entry is applied stays without one.
@@ -231,7 +241,7 @@ func (s *Service) userChangePassword(ctx context.Context, stream *rpc.Stream) er
 }
 
 // receiveOwn receives a request that does not alias the payload, and so may be kept. It refuses
-// strings that are not valid UTF-8.
+// strings that are not valid UTF-8, and drops unknown fields, which may be as large as a message.
 func receiveOwn(stream *rpc.Stream, r interface {
 	proto.Message
 	UnmarshalVT([]byte) error
@@ -246,6 +256,7 @@ func receiveOwn(stream *rpc.Stream, r interface {
 	if err != nil {
 		return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
 	}
+	r.ProtoReflect().SetUnknown(nil)
 	access.AuditRequest(stream, r)
 	return nil
 }
