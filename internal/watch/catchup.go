@@ -103,7 +103,7 @@ func (s *Stream) plan() (f *finding, more bool) {
 	for _, w := range served {
 		switch {
 		case w.dead:
-			s.left = max(s.left-1, 0)
+			s.left = max(s.left-w.weight(), 0)
 			continue
 		case w.next < view.Compacted && !full:
 			c := control{id: w.id, canceled: true, compacted: view.Compacted}
@@ -120,6 +120,9 @@ func (s *Stream) plan() (f *finding, more bool) {
 		kept = append(kept, w)
 	}
 	gone := n - len(kept)
+	if gone > 0 && s.found != nil { // the next slice may be far off, and Stream.left does not count these watchers
+		s.found.list, s.found.index = nil, nil
+	}
 	copy(served[gone:], kept)
 	clear(served[:gone])
 	s.lagging = s.lagging[gone:]

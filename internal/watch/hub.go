@@ -226,6 +226,9 @@ func (h *Hub) handOut(changes []mvcc.Change) {
 		}
 	} else {
 		h.deferLocked(changes, 0)
+		for _, s := range b.streams {
+			clear(s.touched)
+		}
 	}
 	h.arriveLocked(to)
 	h.finishLocked(b.streams[waiting:])

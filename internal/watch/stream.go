@@ -44,7 +44,7 @@ type Stream struct {
 	closed   bool
 
 	lagging []*watcher // watchers that lag; some may be dead
-	left    int        // about how many of them are dead
+	left    int        // about the weight of the dead ones
 	behind  bool       // the stream is in the backlog, in CatchUp, or waits for room
 	// overtaking counts the bytes for live watchers since the lagging ones have last got a whole slice.
 	overtaking int
@@ -60,8 +60,9 @@ type Stream struct {
 	batch   uint64 // the last batch with events for this stream
 	touched []*watcher
 
+	found *finding // of the last slice; CatchUp uses its fields without the lock
+
 	// The fields from here on belong to CatchUp, which never runs concurrently for one stream.
-	found *finding
 	share int
 	turns int // slices for the watchers at the front of lagging
 }
@@ -287,7 +288,7 @@ func (s *Stream) forgetLocked(w *watcher) {
 	if !w.dead {
 		s.endLocked(w)
 		if !w.live {
-			s.leaveLaggingLocked()
+			s.leaveLaggingLocked(w)
 		}
 	}
 	delete(s.watchers, w.id)
@@ -302,21 +303,21 @@ func (s *Stream) forgetLocked(w *watcher) {
 	}
 }
 
-// The list of lagging watchers is rebuilt when its cancelled watchers exceed both fewLeft and
-// half of the list. CatchUp removes them, too, but a long time may pass before it runs.
+// The list of lagging watchers is rebuilt when the weight of its cancelled watchers exceeds both fewLeft and
+// half of its length. CatchUp removes them, too, but a long time may pass before it runs.
 const fewLeft = 64
 
 // leaveLaggingLocked counts a lagging watcher that was cancelled. If s.lagging has too many of them (see
 // fewLeft), it is replaced by a list without them.
-func (s *Stream) leaveLaggingLocked() {
-	if s.left++; s.left > max(fewLeft, len(s.lagging)/2) {
+func (s *Stream) leaveLaggingLocked(cancelled *watcher) {
+	if s.left += cancelled.weight(); s.left > max(fewLeft, len(s.lagging)/2) {
 		var kept []*watcher
 		for _, w := range s.lagging {
 			if !w.dead {
 				kept = append(kept, w)
 			}
 		}
-		s.lagging, s.left = kept, 0
+		s.lagging, s.left, s.found = kept, 0, nil
 	}
 }
 

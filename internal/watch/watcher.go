@@ -97,3 +97,6 @@ const watcherOverhead = 512
 func (w *watcher) size() int64 {
 	return watcherOverhead + int64(len(w.span.lo)) + int64(len(w.span.hi))
 }
+
+// weight returns how many watchers with short keys take the same memory.
+func (w *watcher) weight() int { return int(w.size() / watcherOverhead) }
