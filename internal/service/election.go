@@ -25,7 +25,7 @@ func leadership(k *electionpb.LeaderKey) (*recipe.Leadership, error) {
 // campaign serves Election.Campaign. It returns when the caller leads.
 func (s *Service) campaign(ctx context.Context, stream *rpc.Stream) error {
 	var r electionpb.CampaignRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.lasting); err != nil {
 		return err
 	}
 	ctx, kv, cancel := s.waiting(ctx, stream)
@@ -44,7 +44,7 @@ func (s *Service) campaign(ctx context.Context, stream *rpc.Stream) error {
 // proclaim serves Election.Proclaim.
 func (s *Service) proclaim(ctx context.Context, stream *rpc.Stream) error {
 	var r electionpb.ProclaimRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.running); err != nil {
 		return err
 	}
 	l, err := leadership(r.Leader)
@@ -61,7 +61,7 @@ func (s *Service) proclaim(ctx context.Context, stream *rpc.Stream) error {
 // leader serves Election.Leader.
 func (s *Service) leader(ctx context.Context, stream *rpc.Stream) error {
 	var r electionpb.LeaderRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.running); err != nil {
 		return err
 	}
 	kv := s.newLocalKV(stream)
@@ -78,7 +78,7 @@ func (s *Service) leader(ctx context.Context, stream *rpc.Stream) error {
 // observe serves Election.Observe. The stream runs until it is cancelled or fails.
 func (s *Service) observe(ctx context.Context, stream *rpc.Stream) error {
 	var r electionpb.LeaderRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.lasting); err != nil {
 		return err
 	}
 	ctx, kv, cancel := s.waiting(ctx, stream)
@@ -97,7 +97,7 @@ func (s *Service) observe(ctx context.Context, stream *rpc.Stream) error {
 // resign serves Election.Resign.
 func (s *Service) resign(ctx context.Context, stream *rpc.Stream) error {
 	var r electionpb.ResignRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.running); err != nil {
 		return err
 	}
 	l, err := leadership(r.Leader)

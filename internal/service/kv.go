@@ -191,8 +191,14 @@ func (s *Service) txn(c *rpc.Call) {
 		s.beginTxn(c, c.Payload())
 		return
 	}
+	n := largeBytes(c.Payload())
+	if !s.large.running.admit(n, s.c.MaxLargeBytes) {
+		fail(c, errs.TooManyRequests)
+		return
+	}
 	c.KeepPayload()
-	s.workers.do(c, func() {
+	queued := s.workers.do(c, func() {
+		s.large.running.release(n)
 		if c.Finished() {
 			fail(c, context.DeadlineExceeded)
 			return
@@ -200,6 +206,9 @@ func (s *Service) txn(c *rpc.Call) {
 		s.beginTxn(c, c.Payload())
 		s.Kick()
 	})
+	if !queued {
+		s.large.running.release(n)
+	}
 }
 
 // beginTxn checks a transaction and starts it: as a read, or as a proposal.
@@ -221,6 +230,9 @@ func (s *Service) beginTxn(c *rpc.Call, payload []byte) {
 	readOnly, serializable := plainReads(r)
 	if !readOnly {
 		s.beginWrites(c, r, payload, false, false)
+		return
+	}
+	if !s.admitRead(c) {
 		return
 	}
 	kept := &etcdserverpb.TxnRequest{}

@@ -115,7 +115,7 @@ func (s *Service) beginRevoke(c *rpc.Call, id int64, caughtUp bool) {
 // leaseTimeToLive serves Lease.LeaseTimeToLive.
 func (s *Service) leaseTimeToLive(ctx context.Context, stream *rpc.Stream) error {
 	var r etcdserverpb.LeaseTimeToLiveRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.running); err != nil {
 		return err
 	}
 	who := s.access.LastingCredentialOf(stream)
@@ -187,7 +187,7 @@ const fewLeases = smallReply / 12
 // this member knows it.
 func (s *Service) leaseLeases(ctx context.Context, stream *rpc.Stream) error {
 	var r etcdserverpb.LeaseLeasesRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.running); err != nil {
 		return err
 	}
 	who := s.access.LastingCredentialOf(stream)

@@ -101,7 +101,7 @@ func (s *Service) ticket(name []byte, lease int64, value []byte) recipe.Ticket {
 // lock serves Lock.Lock. It returns when the caller has the lock.
 func (s *Service) lock(ctx context.Context, stream *rpc.Stream) error {
 	var r lockpb.LockRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.lasting); err != nil {
 		return err
 	}
 	ctx, kv, cancel := s.waiting(ctx, stream)
@@ -120,7 +120,7 @@ func (s *Service) lock(ctx context.Context, stream *rpc.Stream) error {
 // unlock serves Lock.Unlock.
 func (s *Service) unlock(ctx context.Context, stream *rpc.Stream) error {
 	var r lockpb.UnlockRequest
-	if err := receive(stream, &r); err != nil {
+	if err := s.receiveCounted(ctx, stream, &r, &s.large.running); err != nil {
 		return err
 	}
 	header, err := recipe.Unlock(ctx, s.newLocalKV(stream), r.Key)

@@ -25,6 +25,9 @@ func (s *Service) rangeKeys(c *rpc.Call) {
 		fail(c, errs.NotSupportedForLearner)
 		return
 	}
+	if !s.admitRead(c) {
+		return
+	}
 	if !r.Serializable && !s.c.Replica.CanReadLocally() {
 		kept := keepRange(&r)
 		c.Keep()

@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"fmt"
 	"math"
 
 	"google.golang.org/grpc/codes"
@@ -23,15 +22,10 @@ const firstPart = 10
 // rangeStream serves KV.RangeStream: a range in parts, all at one revision. The last part has
 // the header, more and count.
 func (s *Service) rangeStream(ctx context.Context, stream *rpc.Stream) error {
-	payload, err := stream.Recv()
-	if err != nil {
+	r := &etcdserverpb.RangeRequest{}
+	if err := s.receiveCounted(ctx, stream, r, &s.large.running); err != nil {
 		return err
 	}
-	r := &etcdserverpb.RangeRequest{}
-	if err := r.UnmarshalVTUnsafe(payload); err != nil {
-		return status.Error(codes.Internal, fmt.Sprintf("grpc: error unmarshalling request: %v", err))
-	}
-	access.AuditRequest(stream, r)
 	if err := checkRangeStream(r); err != nil {
 		return toStatus(err)
 	}

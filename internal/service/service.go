@@ -49,6 +49,8 @@ type Config struct {
 	// MaxRevisionBytes limits the names that a request deletes by ranges, plus the values that it copies.
 	// 0 means maxRevisionBytes.
 	MaxRevisionBytes int64
+	// MaxLargeBytes limits each sum of largeRequests. 0 means maxLargeBytes.
+	MaxLargeBytes int64
 	// Memory, if set, refuses large deletes and growing writes for which the process has no memory.
 	Memory Memory
 	// LimitCPU, if set, is called between the steps of a hash of the store, from several goroutines. It may sleep.
@@ -123,6 +125,7 @@ type Service struct {
 	barrierBytes atomic.Int64
 	heavy        atomic.Int64 // running writes that count towards maxHeavyWrites
 	pending      pendingWrites
+	large        largeRequests
 	// Large replies wait for their turns.
 	answers, leaders, lists replyTurns
 	snapshots               chan struct{} // has one element for each snapshot that is being sent
@@ -151,6 +154,9 @@ func New(c Config) *Service {
 	}
 	if c.MaxRevisionBytes == 0 {
 		c.MaxRevisionBytes = maxRevisionBytes
+	}
+	if c.MaxLargeBytes == 0 {
+		c.MaxLargeBytes = maxLargeBytes
 	}
 	s := &Service{c: c, counts: newCounts(), stop: make(chan struct{}), drain: make(chan struct{})}
 	s.localScans, s.listScans, s.keyScans = newScans(), newScans(), newScans()
@@ -339,10 +345,12 @@ type barrier struct {
 	read     func()
 	failed   func(error) // counts a failed read; may be nil
 	optional bool        // read is also called if the barrier finds no quorum in time
+	bytes    int64       // its share of largeRequests.atBarrier
 }
 
 // Done implements replica.Caller.
 func (b *barrier) Done(_ any, err error) {
+	b.service.large.atBarrier.release(b.bytes)
 	if err != nil {
 		b.fail(err)
 	} else {
@@ -353,7 +361,11 @@ func (b *barrier) Done(_ any, err error) {
 
 // request asks the replica for the barrier.
 func (b *barrier) request() {
-	if err := b.service.c.Replica.Read(b); err != nil {
+	s := b.service
+	if b.bytes = largeBytes(b.call.Payload()); !s.large.atBarrier.admit(b.bytes, s.c.MaxLargeBytes) {
+		b.fail(errs.TooManyRequests)
+	} else if err := s.c.Replica.Read(b); err != nil {
+		s.large.atBarrier.release(b.bytes)
 		b.fail(err)
 	}
 }

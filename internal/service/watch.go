@@ -273,7 +273,13 @@ func (ws *watchStream) serve(ctx context.Context) error {
 			noteFailed(&ws.s.counts.watchReceive, err)
 			return err
 		}
-		if err := ws.handle(ctx, &r); err != nil {
+		n := largeBytes(payload) // a new watcher may wait for a barrier
+		if !ws.s.large.atBarrier.admit(n, ws.s.c.MaxLargeBytes) {
+			return status.Error(codes.Unavailable, errs.TooManyRequests.Error()) // see create
+		}
+		err = ws.handle(ctx, &r)
+		ws.s.large.atBarrier.release(n)
+		if err != nil {
 			return err
 		}
 	}
