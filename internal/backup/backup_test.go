@@ -2,6 +2,7 @@ package backup
 
 import (
 	"compress/gzip"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"math"
@@ -15,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"etcd.alt/api/errs"
+	"etcd.alt/api/leasepb"
 	"etcd.alt/internal/lease"
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/member"
@@ -264,6 +266,34 @@ func TestWriteTo_GivesLeasesTheirFullTTL(t *testing.T) {
 	require.NoError(t, err)
 	got, _ := leases.Get(77)
 	require.Equal(t, lease.Lease{ID: 77, TTL: 60}, got)
+}
+
+// A file of upstream may have checkpoints. Only a conversion keeps them, because its cluster goes on.
+func TestRestore_GivesLeasesTheirFullTTL(t *testing.T) {
+	path := upstreams(t)
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
+	require.NoError(t, err)
+	record, err := (&leasepb.Lease{ID: 77, TTL: 60, RemainingTTL: 5}).MarshalVT()
+	require.NoError(t, err)
+	require.NoError(t, db.Update(func(tx *bbolt.Tx) error {
+		return tx.Bucket([]byte(leaseBucket)).Put(binary.BigEndian.AppendUint64(nil, 77), record)
+	}))
+	require.NoError(t, db.Close())
+	f, err := Open(vfs.Default, path)
+	require.NoError(t, err)
+	defer f.Close()
+
+	fresh, converted := newStore(t), newStore(t)
+	_, err = f.Restore(fresh, Options{Members: one})
+	require.NoError(t, err)
+	_, err = f.Convert(t.Context(), converted, nil)
+	require.NoError(t, err)
+	for s, remaining := range map[*store.Store]int64{fresh: 0, converted: 5} {
+		leases, err := lease.Load(s)
+		require.NoError(t, err)
+		got, _ := leases.Get(77)
+		require.Equal(t, lease.Lease{ID: 77, TTL: 60, Remaining: remaining}, got)
+	}
 }
 
 func TestWriteTo_HasTheVersionOfACluster36(t *testing.T) {

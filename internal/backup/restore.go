@@ -61,6 +61,7 @@ func (f *File) RequireRoom(dir string) error {
 // cluster.
 func (f *File) Restore(to *store.Store, o Options) (store.Applied, error) {
 	return f.write(to, func(r *restoring) error {
+		r.fullTTL = true
 		if err := r.readData(context.Background()); err != nil {
 			return err
 		}
@@ -128,6 +129,7 @@ type restoring struct {
 	members   member.View
 	marker    int64 // the revision of the last empty record; 0 for none
 	compacted int64 // -1 if there was no compaction
+	fullTTL   bool  // the checkpoints of leases are dropped
 }
 
 // readCluster reads the members, the alarms, the applied position and the compacted revision. It writes nothing.
@@ -266,13 +268,18 @@ func (r *restoring) removed(key, _ []byte) error {
 	return err
 }
 
-func (r *restoring) lease(key, value []byte) error {
+func (r *restoring) lease(key, value []byte) (err error) {
 	var l leasepb.Lease
 	if err := l.UnmarshalVT(value); err != nil {
 		return fmt.Errorf("lease %x: %w", key, err)
 	}
 	if len(key) != 8 || l.ID != int64(binary.BigEndian.Uint64(key)) || l.ID == 0 {
 		return fmt.Errorf("lease %x is stored as %x", uint64(l.ID), key)
+	}
+	if r.fullTTL {
+		if value, err = withFullTTL(value); err != nil {
+			return fmt.Errorf("lease %x: %w", key, err)
+		}
 	}
 	r.batch.Set(store.SpaceLease, key, value)
 	return nil
