@@ -148,6 +148,42 @@ func TestHashKV_HashesNoRecordsAtANegativeRevision(t *testing.T) {
 	}
 }
 
+// A file that is saved before the sweep has ended still has compacted records.
+func TestHashKV_EqualsThatOfTheMemberBeforeTheSweep(t *testing.T) {
+	const newest = 7
+	for compacted := int64(1); compacted <= newest; compacted++ {
+		s := newStore(t)
+		u, err := mvcc.Load(s, 1, 1<<20)
+		require.NoError(t, err)
+		for _, key := range []string{"a", "b"} {
+			for range 2 {
+				u.Put([]byte(key), []byte("value"), 0)
+				u.End()
+			}
+			_, _, err = u.DeleteRange([]byte(key), nil, nil)
+			require.NoError(t, err)
+			u.End()
+		}
+		require.NoError(t, u.Compact(compacted))
+		b := s.NewBatch()
+		u.Save(b)
+		b.SetApplied(store.Applied{Index: newest, Term: 1, Revision: newest})
+		require.NoError(t, b.Commit())
+		keys, err := mvcc.Load(s, newest, 1<<20)
+		require.NoError(t, err)
+		f, err := Open(vfs.Default, saved(t, s))
+		require.NoError(t, err)
+		defer f.Close()
+		for revision := compacted; revision <= newest; revision++ {
+			want, err := keys.Now().Hash(revision)
+			require.NoError(t, err)
+			got, err := f.HashKV(revision)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+		}
+	}
+}
+
 func TestWriteTo_GivesBackWhatWasRestored(t *testing.T) {
 	first := upstreams(t)
 	want, got := buckets(t, first), buckets(t, saved(t, restored(t, first, Options{})))

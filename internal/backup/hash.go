@@ -41,11 +41,10 @@ func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 	sum := crc32.New(castagnoli)
 	sum.Write([]byte(keyBucket))
 	place := -1
-	err = f.records(func(r store.Revision, tombstone bool, key, value []byte) error {
+	err = f.records(func(r store.Revision, _ bool, key, value []byte) error {
 		switch place++; {
 		case r.Main > h.Revision:
 		case place < len(kept) && !kept[place]:
-		case r.Main == h.Compacted && tombstone:
 		default:
 			sum.Write(key)
 			sum.Write(value)
@@ -57,7 +56,8 @@ func (f *File) HashKV(revision int64) (mvcc.Hash, error) {
 }
 
 // keptRecords returns the revision of the newest record, and a flag for each record up to the compacted revision. The flag is
-// set if the record is the live one of its key at revision. If no key is live there, kept is nil.
+// set if the record is the live one of its key at revision. If no key is live there, the compacted revision
+// counts instead, as in mvcc.
 func (f *File) keptRecords(compacted, revision int64) (kept []bool, newest int64, err error) {
 	live := map[string]int{} // the position of the key's record in the file
 	place, old := -1, 0
@@ -80,8 +80,11 @@ func (f *File) keptRecords(compacted, revision int64) (kept []bool, newest int64
 		}
 		return nil
 	})
-	if err != nil || len(live) == 0 {
-		return nil, newest, err
+	if err != nil {
+		return nil, 0, err
+	}
+	if len(live) == 0 && old > 0 && revision != compacted {
+		return f.keptRecords(compacted, compacted)
 	}
 	kept = make([]bool, old)
 	for _, place := range live {
