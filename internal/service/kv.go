@@ -192,13 +192,13 @@ func (s *Service) txn(c *rpc.Call) {
 		return
 	}
 	n := largeBytes(c.Payload())
-	if !s.large.running.admit(n, s.c.MaxLargeBytes) {
+	if !s.large.unchecked.admit(n, s.c.MaxLargeBytes) {
 		fail(c, errs.TooManyRequests)
 		return
 	}
 	c.KeepPayload()
 	queued := s.workers.do(c, func() {
-		s.large.running.release(n)
+		s.large.unchecked.release(n)
 		if c.Finished() {
 			fail(c, context.DeadlineExceeded)
 			return
@@ -207,7 +207,7 @@ func (s *Service) txn(c *rpc.Call) {
 		s.Kick()
 	})
 	if !queued {
-		s.large.running.release(n)
+		s.large.unchecked.release(n)
 	}
 }
 

@@ -19,7 +19,8 @@ const (
 // limit them, because they are credited when a handler has received the request.
 type largeRequests struct {
 	atBarrier pendingBytes // of new watchers, and of reads at a barrier; its queue also keeps calls that have ended
-	running   pendingBytes // of reads, of short calls with a goroutine, and of transactions before their check
+	running   pendingBytes // of reads, and of short calls with a goroutine
+	unchecked pendingBytes // of transactions that wait for their check; reads of slow clients must not displace them
 	lasting   pendingBytes // of calls that may wait without limit; they must not displace reads
 }
 

@@ -51,7 +51,7 @@ func (f *forgetful) requireNoLargeRequests() {
 	require.Eventually(f.t, func() bool {
 		f.replica.Tick()
 		l := &f.service.large
-		return l.atBarrier.total.Load() == 0 && l.running.total.Load() == 0 && l.lasting.total.Load() == 0
+		return l.atBarrier.total.Load() == 0 && l.running.total.Load() == 0 && l.unchecked.total.Load() == 0 && l.lasting.total.Load() == 0
 	}, 10*time.Second, 100*time.Microsecond)
 }
 
@@ -113,4 +113,12 @@ func TestLargeRequests_AreLimitedWithoutAWorker(t *testing.T) {
 	f.requireOneRefused("/etcdserverpb.KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{put}})
 	release()
 	f.requireNoLargeRequests()
+}
+
+// A read counts until its client has received the answer. So a client that reads nothing can fill the sum of reads.
+func TestLargeRequests_ReadsDisplaceNoWrites(t *testing.T) {
+	f := newLargeRig(t)
+	require.True(t, f.service.large.running.admit(f.service.c.MaxLargeBytes, 0))
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("a"), Value: make([]byte, largeSize)}}}
+	require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{put}}, &pb.TxnResponse{}))
 }
