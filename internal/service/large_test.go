@@ -122,3 +122,15 @@ func TestLargeRequests_ReadsDisplaceNoWrites(t *testing.T) {
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("a"), Value: make([]byte, largeSize)}}}
 	require.NoError(t, f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{put}}, &pb.TxnResponse{}))
 }
+
+func TestLargeRequests_DoNotCountAfterAFullQueueRefusedThem(t *testing.T) {
+	f := newLargeRig(t)
+	w := &f.service.workers
+	w.mu.Lock()
+	w.mu.others += maxWaitingCalls
+	w.mu.Unlock()
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("a"), Value: make([]byte, largeSize)}}}
+	err := f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{put}}, &pb.TxnResponse{})
+	require.ErrorContains(t, err, errs.TooManyRequests.Error())
+	f.requireNoLargeRequests()
+}
