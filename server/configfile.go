@@ -14,7 +14,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 const (
@@ -241,11 +241,16 @@ func explain(data []byte, err error) error {
 			return fmt.Errorf("line %d has a no-break space (U+00A0), which looks like a space", line)
 		}
 	}
-	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	if !strings.HasPrefix(text, "line ") {
-		text = "line 1: " + text // the library omits the number of the first line
+	at, ok := errors.AsType[*yaml.LoadError](err)
+	switch {
+	case !ok:
+		return fmt.Errorf("neither YAML nor JSON: %w", err)
+	case at.Mark.Line == 0:
+		return fmt.Errorf("neither YAML nor JSON: %s", at.Message)
+	case at.ContextMark.Line != 0 && at.ContextMark.Line != at.Mark.Line: // such as a quote that is never closed
+		return fmt.Errorf("neither YAML nor JSON: line %d: %s, %s from line %d", at.Mark.Line, at.Message, at.ContextMsg, at.ContextMark.Line)
 	}
-	return fmt.Errorf("neither YAML nor JSON: %s", text)
+	return fmt.Errorf("neither YAML nor JSON: line %d: %s", at.Mark.Line, at.Message)
 }
 
 // checkEncoding returns an error with the first line that is not UTF-8. UTF-16 with a byte order

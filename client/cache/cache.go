@@ -33,7 +33,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
+	"github.com/tidwall/btree/v2"
 	"google.golang.org/grpc/metadata"
 
 	"etcd.alt/api/errs"
@@ -62,12 +62,16 @@ func (v *View) Revision() int64 { return v.revision }
 func (v *View) Len() int { return v.keys.Len() }
 
 // Get returns a key with its value and revisions. The caller must not modify the result.
-func (v *View) Get(key string) (*client.KeyValue, bool) { return v.keys.Get(key) }
+func (v *View) Get(key string) (*client.KeyValue, bool) { return v.keys.Lookup(key) }
 
 // Prefix returns all keys that begin with prefix, in key order. The caller must not modify them.
 func (v *View) Prefix(prefix string) iter.Seq[*client.KeyValue] {
 	return func(yield func(*client.KeyValue) bool) {
-		v.keys.Ascend(prefix, func(key string, kv *client.KeyValue) bool { return strings.HasPrefix(key, prefix) && yield(kv) })
+		for key, kv := range v.keys.Ascend(prefix) {
+			if !strings.HasPrefix(key, prefix) || !yield(kv) {
+				return
+			}
+		}
 	}
 }
 
@@ -188,7 +192,7 @@ func (k *Cache) Close() {
 
 // publish stores a copy of k.keys as the view at revision, and wakes the callers of Wait.
 func (k *Cache) publish(revision int64) {
-	k.view.Store(&View{revision: revision, keys: k.keys.Copy()})
+	k.view.Store(&View{revision: revision, keys: k.keys.Clone()})
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.changed != nil {

@@ -76,10 +76,10 @@ func (b *book) requireStored() {
 	require.NoError(b, err)
 	describe := func(v *View) []string {
 		all := []string{fmt.Sprint(v.Enabled, v.Revision, v.Disabled)}
-		for _, u := range v.users.Values() {
+		for u := range v.users.Values() {
 			all = append(all, fmt.Sprintf("%+v", *u))
 		}
-		for _, r := range v.roles.Values() {
+		for r := range v.roles.Values() {
 			all = append(all, fmt.Sprint(r.Name, r.Permissions))
 		}
 		return all

@@ -269,7 +269,7 @@ func (s *sets) of(names []string, v *View) *Rights {
 	key := strings.Join(names, "\x00") // ambiguous if names contain zero bytes, so each hit is checked with Equal
 	r := &Rights{root: slices.Contains(names, Root)}
 	for _, name := range names {
-		if role, ok := v.roles.Get(name); ok {
+		if role, ok := v.roles.Lookup(name); ok {
 			r.roles = append(r.roles, role)
 		}
 	}

@@ -42,7 +42,7 @@ func TestExtends_HoldsAfterAdditionsAndNeverAfterALoss(t *testing.T) {
 		case n < 12:
 			_ = s.RevokePermission(b, name, key, nil)
 		default:
-			if role, ok := s.roles.Get(name); ok {
+			if role, ok := s.roles.Lookup(name); ok {
 				_, replaces := role.find(key, nil)
 				adds = !replaces
 				require.NoError(t, s.GrantPermission(b, name, &authpb.Permission{PermType: authpb.Permission_Type(dice.IntN(3)), Key: key}))

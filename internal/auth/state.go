@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tidwall/btree"
+	"github.com/tidwall/btree/v2"
 
 	"etcd.alt/api/authpb"
 	"etcd.alt/api/errs"
@@ -53,7 +53,7 @@ func (s *State) View() *View {
 			s.epoch = new(Epoch)
 		}
 		s.epoch.last.Store(s.revision)
-		s.view = &View{id: &ID{}, epoch: s.epoch, sets: s.sets, Enabled: s.enabled, Revision: s.revision, Disabled: s.disabled, bytes: s.bytes, users: s.users.Copy(), roles: s.roles.Copy()}
+		s.view = &View{id: &ID{}, epoch: s.epoch, sets: s.sets, Enabled: s.enabled, Revision: s.revision, Disabled: s.disabled, bytes: s.bytes, users: s.users.Clone(), roles: s.roles.Clone()}
 	}
 	return s.view
 }
@@ -63,7 +63,7 @@ func (s *State) Enable(b *store.Batch) error {
 	if s.enabled {
 		return nil
 	}
-	root, ok := s.users.Get(Root)
+	root, ok := s.users.Lookup(Root)
 	switch {
 	case !ok:
 		return errs.RootUserNotExist
@@ -89,7 +89,7 @@ func (s *State) AddUser(b *store.Batch, r *etcdserverpb.AuthUserAddRequest) erro
 	if r.Name == "" {
 		return errs.UserEmpty
 	}
-	if _, ok := s.users.Get(r.Name); ok {
+	if _, ok := s.users.Lookup(r.Name); ok {
 		return errs.UserAlreadyExist
 	}
 	u := &User{Name: r.Name, NoPassword: r.Options.GetNoPassword(), Made: s.revision + 1, Changed: s.revision + 1}
@@ -118,7 +118,7 @@ func hashOf(plain, hashed string) ([]byte, error) {
 
 // ChangePassword changes the password of a user. A user without a password stays without one.
 func (s *State) ChangePassword(b *store.Batch, r *etcdserverpb.AuthUserChangePasswordRequest) error {
-	old, ok := s.users.Get(r.Name)
+	old, ok := s.users.Lookup(r.Name)
 	if !ok {
 		return errs.UserNotFound
 	}
@@ -152,11 +152,11 @@ func (s *State) DeleteUser(b *store.Batch, name string) error {
 
 // GrantRole grants a role to a user. The role root need not exist for that.
 func (s *State) GrantRole(b *store.Batch, name, role string) error {
-	old, ok := s.users.Get(name)
+	old, ok := s.users.Lookup(name)
 	if !ok {
 		return errs.UserNotFound
 	}
-	if _, ok := s.roles.Get(role); !ok && role != Root {
+	if _, ok := s.roles.Lookup(role); !ok && role != Root {
 		return errs.RoleNotFound
 	}
 	i, has := slices.BinarySearch(old.Roles, role)
@@ -175,7 +175,7 @@ func (s *State) RevokeRole(b *store.Batch, name, role string) error {
 	if s.enabled && name == Root && role == Root {
 		return errs.InvalidAuthMgmt
 	}
-	old, ok := s.users.Get(name)
+	old, ok := s.users.Lookup(name)
 	if !ok {
 		return errs.UserNotFound
 	}
@@ -199,7 +199,7 @@ func (s *State) AddRole(b *store.Batch, name string) error {
 	if name == "" {
 		return errs.RoleEmpty
 	}
-	if _, ok := s.roles.Get(name); ok {
+	if _, ok := s.roles.Lookup(name); ok {
 		return errs.RoleAlreadyExist
 	}
 	s.setRole(b, &Role{Name: name})
@@ -219,12 +219,11 @@ func (s *State) DeleteRole(b *store.Batch, name string) error {
 	s.bytes -= r.size()
 	b.Delete(store.SpaceAuth, roleKey(name))
 	var holders []*User
-	s.users.Scan(func(_ string, u *User) bool {
+	for u := range s.users.Values() {
 		if u.Is(name) {
 			holders = append(holders, u)
 		}
-		return true
-	})
+	}
 	for _, u := range holders {
 		s.setUser(b, u.without(name))
 	}
@@ -240,7 +239,7 @@ func (s *State) GrantPermission(b *store.Batch, name string, p *authpb.Permissio
 	if !ValidRange(p.Key, p.RangeEnd) {
 		return errs.InvalidAuthMgmt
 	}
-	old, ok := s.roles.Get(name)
+	old, ok := s.roles.Lookup(name)
 	if !ok {
 		return errs.RoleNotFound
 	}
@@ -265,7 +264,7 @@ func ValidRange(key, end []byte) bool {
 
 // RevokePermission revokes a permission of a role.
 func (s *State) RevokePermission(b *store.Batch, name string, key, end []byte) error {
-	old, ok := s.roles.Get(name)
+	old, ok := s.roles.Lookup(name)
 	if !ok {
 		return errs.RoleNotFound
 	}

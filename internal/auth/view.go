@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/tidwall/btree"
+	"github.com/tidwall/btree/v2"
 
 	"etcd.alt/api/authpb"
 	"etcd.alt/api/errs"
@@ -86,23 +86,23 @@ func (e *Epoch) Last() uint64 { return e.last.Load() }
 func (v *View) Bytes() int { return v.bytes }
 
 // User returns the user with a name.
-func (v *View) User(name string) (*User, bool) { return v.users.Get(name) }
+func (v *View) User(name string) (*User, bool) { return v.users.Lookup(name) }
 
 // Users returns the names of all users, sorted.
-func (v *View) Users() []string { return v.users.Keys() }
+func (v *View) Users() []string { return slices.Collect(v.users.Keys()) }
 
 // Role returns the role with a name.
-func (v *View) Role(name string) (*Role, bool) { return v.roles.Get(name) }
+func (v *View) Role(name string) (*Role, bool) { return v.roles.Lookup(name) }
 
 // Roles returns the names of all roles, sorted.
-func (v *View) Roles() []string { return v.roles.Keys() }
+func (v *View) Roles() []string { return slices.Collect(v.roles.Keys()) }
 
 // Rights returns the permissions of all roles of a user, or nil if the user does not exist.
 func (v *View) Rights(name string) *Rights {
 	if r, ok := v.rights.Load(name); ok {
 		return r.(*Rights)
 	}
-	u, ok := v.users.Get(name)
+	u, ok := v.users.Lookup(name)
 	if !ok {
 		return nil // not cached: unknown names could grow the cache without bound
 	}
@@ -145,7 +145,7 @@ func (v *View) CheckRoot(s Subject) error {
 	if s.User == "" {
 		return errs.UserEmpty
 	}
-	u, ok := v.users.Get(s.User)
+	u, ok := v.users.Lookup(s.User)
 	switch {
 	case !ok:
 		return errs.UserNotFound
@@ -167,7 +167,7 @@ func (v *View) CheckSelf(s Subject, name string) error {
 // CheckHolder does the same as CheckRoot, but also allows users to read their own roles.
 func (v *View) CheckHolder(s Subject, role string) error {
 	err := v.CheckRoot(s)
-	if u, ok := v.users.Get(s.User); err != nil && ok && u.Is(role) {
+	if u, ok := v.users.Lookup(s.User); err != nil && ok && u.Is(role) {
 		return nil
 	}
 	return err
@@ -182,7 +182,7 @@ func (v *View) CheckUser(s Subject) error {
 	if s.User == "" {
 		return errs.UserEmpty
 	}
-	if _, ok := v.users.Get(s.User); !ok {
+	if _, ok := v.users.Lookup(s.User); !ok {
 		return errs.PermissionDenied
 	}
 	return nil

@@ -18,7 +18,7 @@ func (v *View) Largest() (largest Size) {
 	var id int64
 	lengths := make([]int, 0, samples) // of the sampled names of that lease, sorted
 	for i := 0; i < v.keys.Len(); i += stride {
-		h, _ := v.keys.GetAt(i)
+		h, _ := v.keys.LookupAt(i)
 		if h.lease != id {
 			id, lengths = h.lease, lengths[:0]
 		}

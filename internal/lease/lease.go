@@ -6,7 +6,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/tidwall/btree"
+	"github.com/tidwall/btree/v2"
 )
 
 // MaxTTL is the longest TTL that can be granted, in seconds.
@@ -34,18 +34,18 @@ type hanging struct {
 	key   string
 }
 
-func (h hanging) less(o hanging) bool {
+func (h hanging) compare(o hanging) int {
 	if h.lease != o.lease {
-		return h.lease < o.lease
+		return cmp.Compare(h.lease, o.lease)
 	}
-	return cmp.Less(h.key, o.key)
+	return strings.Compare(h.key, o.key)
 }
 
 // View is an immutable set of leases and their keys.
 type View struct {
 	leases  *btree.Map[int64, Lease]
-	keys    *btree.BTreeG[hanging]
-	orphans *btree.BTreeG[hanging] // nil if there are none
+	keys    *btree.Table[hanging]
+	orphans *btree.Table[hanging] // nil if there are none
 }
 
 // HasOrphans reports whether keys have this lease ID without being attached, because the lease was missing when
@@ -59,7 +59,7 @@ func (v *View) HasOrphans(id int64) bool {
 }
 
 // Get returns the lease with an ID.
-func (v *View) Get(id int64) (Lease, bool) { return v.leases.Get(id) }
+func (v *View) Get(id int64) (Lease, bool) { return v.leases.Lookup(id) }
 
 // Len returns the number of leases.
 func (v *View) Len() int { return v.leases.Len() }
@@ -69,7 +69,7 @@ func (v *View) AttachedKeys() int { return v.keys.Len() }
 
 // Each calls fn for each lease, in ascending order of the IDs, until fn returns false.
 func (v *View) Each(fn func(Lease) bool) {
-	v.leases.Scan(func(_ int64, l Lease) bool { return fn(l) })
+	v.leases.Values()(fn)
 }
 
 // EachKey calls fn for each key of a lease, in ascending order, until fn returns false.
@@ -93,21 +93,22 @@ func (v *View) CountKeys(id int64, most int) (n int) {
 	return n
 }
 
-func eachKey(keys *btree.BTreeG[hanging], id int64, fn func(key string) bool) {
-	keys.Ascend(hanging{lease: id}, func(h hanging) bool { return h.lease == id && fn(h.key) })
+func eachKey(keys *btree.Table[hanging], id int64, fn func(key string) bool) {
+	for h := range keys.Ascend(hanging{lease: id}) {
+		if h.lease != id || !fn(h.key) {
+			return
+		}
+	}
 }
 
 // KeyFrom returns the least key of a lease that is not less than from. ok is false if there is none.
 func (v *View) KeyFrom(id int64, from string) (key string, ok bool) { return keyFrom(v.keys, id, from) }
 
-func keyFrom(keys *btree.BTreeG[hanging], id int64, from string) (key string, ok bool) {
-	keys.Ascend(hanging{lease: id, key: from}, func(h hanging) bool {
-		if ok = h.lease == id; ok {
-			key = h.key
-		}
-		return false
-	})
-	return key, ok
+func keyFrom(keys *btree.Table[hanging], id int64, from string) (key string, ok bool) {
+	if h, ok := keys.Seek(hanging{id, from}); ok && h.lease == id {
+		return h.key, true
+	}
+	return "", false
 }
 
 // Change is a change of a lease.
@@ -129,8 +130,8 @@ const (
 // State is the mutable set of leases. It belongs to the state machine.
 type State struct {
 	leases  *btree.Map[int64, Lease]
-	keys    *btree.BTreeG[hanging]
-	orphans *btree.BTreeG[hanging] // see View.HasOrphans; they never affect the result of an entry
+	keys    *btree.Table[hanging]
+	orphans *btree.Table[hanging] // see View.HasOrphans; they never affect the result of an entry
 
 	changes []Change // since the last Publish
 	moved   bool     // something has changed since then
@@ -141,19 +142,15 @@ type State struct {
 func newState() *State {
 	s := &State{
 		leases:  &btree.Map[int64, Lease]{},
-		keys:    btree.NewBTreeGOptions(hanging.less, btree.Options{NoLocks: true, Degree: degree}),
-		orphans: btree.NewBTreeGOptions(hanging.less, btree.Options{NoLocks: true, Degree: degree}),
+		keys:    btree.NewTableOptions(btree.TableOptions[hanging]{Compare: hanging.compare}),
+		orphans: btree.NewTableOptions(btree.TableOptions[hanging]{Compare: hanging.compare}),
 		moved:   true,
 	}
 	return s
 }
 
-// degree is the degree of the B-tree of keys: a node has fewer than 2*degree items. Each batch
-// that changes the tree copies one path of it.
-const degree = 16
-
 // Get returns the lease with an ID.
-func (s *State) Get(id int64) (Lease, bool) { return s.leases.Get(id) }
+func (s *State) Get(id int64) (Lease, bool) { return s.leases.Lookup(id) }
 
 // Keys returns the keys of a lease in ascending order, and their number. The sequence is valid until the State changes.
 func (s *State) Keys(id int64) (keys iter.Seq[string], n int) {
@@ -184,7 +181,7 @@ func (s *State) Move(key string, from, to int64) {
 	}
 	if to != 0 {
 		keys := s.keys
-		if _, ok := s.leases.Get(to); !ok {
+		if _, ok := s.leases.Lookup(to); !ok {
 			keys = s.orphans
 		}
 		keys.Set(hanging{to, strings.Clone(key)})
@@ -199,18 +196,18 @@ func (s *State) detachAll(id int64) {
 	}
 	end, highest := hanging{lease: id + 1}, id == math.MaxInt64
 	if highest {
-		end, _ = s.keys.Max()
+		end, _ = s.keys.Back()
 	}
-	s.keys.DeleteRange(hanging{lease: id}, end, &btree.DeleteRangeOptions{NoReturn: true, MaxInclusive: highest})
+	s.keys.DrainOptions(hanging{lease: id}, end, btree.DrainOptions{NoReturn: true, MaxInclusive: highest})
 }
 
 // Publish returns the present leases, and the changes since the last call. The caller owns the
 // slice.
 func (s *State) Publish() (*View, []Change) {
 	if s.moved {
-		s.view = &View{leases: s.leases.Copy(), keys: s.keys.Copy()}
+		s.view = &View{leases: s.leases.Clone(), keys: s.keys.Clone()}
 		if s.orphans.Len() > 0 {
-			s.view.orphans = s.orphans.Copy()
+			s.view.orphans = s.orphans.Clone()
 		}
 		s.moved = false
 	}

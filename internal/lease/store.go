@@ -64,7 +64,7 @@ func (s *State) Grant(b *store.Batch, id, ttl int64) Lease {
 // Checkpoint stores the remaining TTL of a lease; 0 means the full TTL. It ignores a lease that
 // does not exist.
 func (s *State) Checkpoint(b *store.Batch, id, remaining int64) {
-	l, ok := s.leases.Get(id)
+	l, ok := s.leases.Lookup(id)
 	if !ok {
 		return
 	}

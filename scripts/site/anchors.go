@@ -1,19 +1,18 @@
 package main
 
 import (
-	"fmt"
-	"strings"
+	"bytes"
 	"unicode"
 
-	"github.com/yuin/goldmark/ast"
+	"github.com/yuin/goldmark/v2/ast"
 )
 
 // anchors makes the anchors of headings as GitHub does, so that links work there and on the site.
-type anchors struct{ seen map[string]bool }
+type anchors struct{}
 
-// Generate implements parser.IDs.
-func (a *anchors) Generate(heading []byte, _ ast.NodeKind) []byte {
-	base := strings.Map(func(r rune) rune {
+// Generate implements parser.IDGenerator. The parser appends a number to a repeated anchor.
+func (anchors) Generate(heading []byte, _ ast.NodeKind) []byte {
+	return bytes.Map(func(r rune) rune {
 		switch {
 		case r == ' ':
 			return '-'
@@ -21,14 +20,11 @@ func (a *anchors) Generate(heading []byte, _ ast.NodeKind) []byte {
 			return unicode.ToLower(r)
 		}
 		return -1
-	}, strings.TrimSpace(string(heading)))
-	id := base
-	for i := 1; a.seen[id]; i++ {
-		id = fmt.Sprintf("%s-%d", base, i)
-	}
-	a.seen[id] = true
-	return []byte(id)
+	}, bytes.TrimSpace(heading))
 }
 
-// Put implements parser.IDs.
-func (a *anchors) Put(id []byte) { a.seen[string(id)] = true }
+// anchor returns the anchor of a heading of the page.
+func (p *page) anchor(h *ast.Heading) string {
+	id, _ := h.Attribute("id")
+	return id.Value(p.source)
+}

@@ -1,17 +1,16 @@
 package main
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
 
-	"github.com/yuin/goldmark"
-	"github.com/yuin/goldmark/ast"
-	"github.com/yuin/goldmark/extension"
-	"github.com/yuin/goldmark/parser"
-	"github.com/yuin/goldmark/text"
+	"github.com/yuin/goldmark/v2/ast"
+	"github.com/yuin/goldmark/v2/extension"
+	"github.com/yuin/goldmark/v2/parser"
 )
 
 // site has the pages by their paths in the repository, such as "docs/start.md".
@@ -42,8 +41,6 @@ type link struct {
 // others are the pages outside docs/ that belong to the site.
 var others = []string{"README.md", "CONTRIBUTING.md"}
 
-var markdown = goldmark.New(goldmark.WithExtensions(extension.Table), goldmark.WithParserOptions(parser.WithAutoHeadingID()))
-
 // load reads the pages of a repository.
 func load(root string) (*site, error) {
 	s := &site{root: root, pages: map[string]*page{}, files: map[string]bool{}}
@@ -70,24 +67,20 @@ func load(root string) (*site, error) {
 
 // parse reads a page.
 func parse(name string, source []byte) *page {
-	ids := &anchors{seen: map[string]bool{}}
-	p := &page{path: name, title: name, source: source, anchors: ids.seen}
-	p.tree = markdown.Parser().Parse(text.NewReader(source), parser.WithContext(parser.NewContext(parser.WithIDs(ids))))
-	line := 1
+	p := &page{path: name, title: name, source: source, anchors: map[string]bool{}}
+	p.tree = parser.New(parser.WithExtensions(extension.TableParser), parser.WithAutoHeadingID(), parser.WithIDGenerator(anchors{})).Parse(source)
 	_ = ast.Walk(p.tree, func(n ast.Node, entering bool) (ast.WalkStatus, error) {
 		if !entering {
 			return ast.WalkContinue, nil
 		}
-		if n.Type() == ast.TypeBlock && n.Lines().Len() > 0 {
-			line = strings.Count(string(source[:n.Lines().At(0).Start]), "\n") + 1
-		}
 		switch n := n.(type) {
 		case *ast.Heading:
+			p.anchors[p.anchor(n)] = true
 			if n.Level == 1 && p.title == name {
 				p.title = plain(n, source)
 			}
 		case *ast.Link:
-			if l := p.link(n, line); l != nil {
+			if l := p.link(n); l != nil {
 				p.links = append(p.links, l)
 			}
 		}
@@ -97,11 +90,12 @@ func parse(name string, source []byte) *page {
 }
 
 // link resolves a link to a path in the repository. It returns nil for an external URL.
-func (p *page) link(n *ast.Link, line int) *link {
-	target := string(n.Destination)
+func (p *page) link(n *ast.Link) *link {
+	target := n.Destination.Value(p.source)
 	if strings.Contains(target, "://") || strings.HasPrefix(target, "mailto:") {
 		return nil
 	}
+	line := bytes.Count(p.source[:n.Pos()], []byte("\n")) + 1
 	target, anchor, _ := strings.Cut(target, "#")
 	if target == "" {
 		return &link{n, line, p.path, anchor}
@@ -113,13 +107,26 @@ func (p *page) link(n *ast.Link, line int) *link {
 func plain(n ast.Node, source []byte) string {
 	var b strings.Builder
 	_ = ast.Walk(n, func(n ast.Node, entering bool) (ast.WalkStatus, error) {
-		if t, ok := n.(*ast.Text); ok && entering {
-			b.Write(t.Value(source))
-			if t.SoftLineBreak() {
-				b.WriteByte(' ')
-			}
+		if entering {
+			b.WriteString(ownText(n, source))
 		}
 		return ast.WalkContinue, nil
 	})
 	return b.String()
+}
+
+// ownText returns the text or code of a node, without that of its descendants.
+func ownText(n ast.Node, source []byte) string {
+	switch n := n.(type) {
+	case *ast.Text:
+		if n.SoftLineBreak() {
+			return n.Value.Value(source) + " "
+		}
+		return n.Value.Value(source)
+	case *ast.CodeSpan:
+		return n.Value.Value(source)
+	case *ast.CodeBlock:
+		return n.Value.Str(source)
+	}
+	return ""
 }

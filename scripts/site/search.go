@@ -3,7 +3,7 @@ package main
 import (
 	"strings"
 
-	"github.com/yuin/goldmark/ast"
+	"github.com/yuin/goldmark/v2/ast"
 )
 
 // section is an entry of the search index: a heading and the text below it.
@@ -29,8 +29,7 @@ func (s *site) sections() []section {
 		for n := p.tree.FirstChild(); n != nil; n = n.NextSibling() {
 			if h, ok := n.(*ast.Heading); ok && h.Level > 1 {
 				end()
-				id, _ := h.AttributeString("id")
-				now = section{Page: p.title, Heading: plain(h, p.source), Address: address + "#" + string(id.([]byte))}
+				now = section{Page: p.title, Heading: plain(h, p.source), Address: address + "#" + p.anchor(h)}
 				continue
 			}
 			p.words(&text, n)
@@ -43,21 +42,10 @@ func (s *site) sections() []section {
 // words appends the text of n and its descendants, including code but not HTML comments.
 func (p *page) words(to *strings.Builder, n ast.Node) {
 	_ = ast.Walk(n, func(n ast.Node, entering bool) (ast.WalkStatus, error) {
-		if !entering {
+		if entering {
+			to.WriteString(ownText(n, p.source))
+		} else {
 			to.WriteByte(' ')
-			return ast.WalkContinue, nil
-		}
-		switch n := n.(type) {
-		case *ast.Text:
-			to.Write(n.Value(p.source))
-			if n.SoftLineBreak() {
-				to.WriteByte(' ')
-			}
-		case *ast.CodeBlock, *ast.FencedCodeBlock:
-			for i := range n.Lines().Len() {
-				line := n.Lines().At(i)
-				to.Write(line.Value(p.source))
-			}
 		}
 		return ast.WalkContinue, nil
 	})

@@ -13,7 +13,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/yuin/goldmark/ast"
+	"github.com/yuin/goldmark/v2/ast"
+	"github.com/yuin/goldmark/v2/extension"
+	"github.com/yuin/goldmark/v2/renderer/html"
+	"github.com/yuin/goldmark/v2/text"
 )
 
 var (
@@ -85,11 +88,11 @@ func (s *site) write(to string) error {
 		}
 	}
 	for name := range s.files {
-		text, err := os.ReadFile(filepath.Join(s.root, name))
+		content, err := os.ReadFile(filepath.Join(s.root, name))
 		if err != nil {
 			return err
 		}
-		if err := save(to, s.address(name), text); err != nil {
+		if err := save(to, s.address(name), content); err != nil {
 			return err
 		}
 	}
@@ -98,11 +101,11 @@ func (s *site) write(to string) error {
 		return err
 	}
 	for _, name := range images {
-		text, err := os.ReadFile(name)
+		content, err := os.ReadFile(name)
 		if err != nil {
 			return err
 		}
-		if err := save(to, filepath.Base(name), text); err != nil {
+		if err := save(to, filepath.Base(name), content); err != nil {
 			return err
 		}
 	}
@@ -120,12 +123,12 @@ func (s *site) write(to string) error {
 	return save(to, "style.css", style)
 }
 
-func save(folder, name string, text []byte) error {
+func save(folder, name string, content []byte) error {
 	name = filepath.Join(folder, filepath.FromSlash(name))
 	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		return err
 	}
-	return os.WriteFile(name, text, 0o644)
+	return os.WriteFile(name, content, 0o644)
 }
 
 func (s *site) writePage(folder string, p *page) error {
@@ -135,14 +138,14 @@ func (s *site) writePage(folder string, p *page) error {
 		if l.anchor != "" {
 			to += "#" + l.anchor
 		}
-		l.node.Destination = []byte(to)
+		l.node.Destination = text.NewSingleLineValueFromString(to, text.IdentityDecoder)
 		if target := s.pages[l.target]; target != nil && plain(l.node, p.source) == path.Base(l.target) { // replace a file name as link text by the page's title
-			l.node.RemoveChildren(l.node)
-			l.node.AppendChild(l.node, ast.NewString([]byte(target.title)))
+			l.node.RemoveChildren()
+			l.node.AppendChild(ast.NewText(text.NewSingleLineValueFromString(target.title, text.IdentityDecoder)))
 		}
 	}
 	var body, out bytes.Buffer
-	if err := markdown.Renderer().Render(&body, p.source, p.tree); err != nil {
+	if err := html.New(html.WithExtensions(extension.TableHTMLRenderer)).Render(&body, p.source, p.tree); err != nil {
 		return err
 	}
 	err := pageTemplate.Execute(&out, map[string]any{
@@ -159,8 +162,7 @@ func parts(p *page) []entry {
 	var all []entry
 	for n := p.tree.FirstChild(); n != nil; n = n.NextSibling() {
 		if h, ok := n.(*ast.Heading); ok && h.Level == 2 {
-			id, _ := h.AttributeString("id")
-			all = append(all, entry{Title: plain(h, p.source), Address: "#" + string(id.([]byte))})
+			all = append(all, entry{Title: plain(h, p.source), Address: "#" + p.anchor(h)})
 		}
 	}
 	return all

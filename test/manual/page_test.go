@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/yuin/goldmark"
-	"github.com/yuin/goldmark/ast"
-	"github.com/yuin/goldmark/extension"
-	tables "github.com/yuin/goldmark/extension/ast"
-	"github.com/yuin/goldmark/text"
+	"github.com/yuin/goldmark/v2/ast"
+	"github.com/yuin/goldmark/v2/extension"
+	tables "github.com/yuin/goldmark/v2/extension/ast"
+	"github.com/yuin/goldmark/v2/parser"
+	"github.com/yuin/goldmark/v2/text"
 )
 
 // step is a block of a page that the runner uses.
@@ -52,8 +52,8 @@ func read(path string) (*page, error) {
 	}
 	p := &page{}
 	var mark *step // the last comment, until a block follows
-	add := func(n ast.Node, kind string) {
-		s := step{kind: kind, line: lineOf(source, n), text: content(source, n)}
+	add := func(n *ast.CodeBlock, kind string) {
+		s := step{kind: kind, line: lineOf(source, n.Value), text: n.Value.Str(source)}
 		if mark != nil {
 			s.kind, s.arg = mark.kind, mark.arg
 			mark = nil
@@ -62,15 +62,17 @@ func read(path string) (*page, error) {
 			p.steps = append(p.steps, s)
 		}
 	}
-	err = ast.Walk(goldmark.New(goldmark.WithExtensions(extension.Table)).Parser().Parse(text.NewReader(source)), func(n ast.Node, entering bool) (ast.WalkStatus, error) {
+	err = ast.Walk(parser.New(parser.WithExtensions(extension.TableParser)).Parse(source), func(n ast.Node, entering bool) (ast.WalkStatus, error) {
 		if !entering {
 			return ast.WalkContinue, nil
 		}
 		switch n := n.(type) {
 		case *ast.CodeBlock:
-			add(n, "run")
-		case *ast.FencedCodeBlock:
-			add(n, languages[string(n.Language(source))])
+			if language, _ := n.Language(source); n.CodeBlockKind == ast.CodeBlockKindFenced {
+				add(n, languages[language])
+			} else {
+				add(n, "run")
+			}
 		case *tables.Table:
 			if mark != nil && mark.kind == "commands" {
 				p.steps = append(p.steps, step{kind: "run", line: mark.line, text: firstColumn(source, n)})
@@ -79,7 +81,7 @@ func read(path string) (*page, error) {
 		case *ast.HTMLBlock:
 			comment, isComment := comment(source, n)
 			if !isComment {
-				return ast.WalkContinue, fmt.Errorf("%s:%d: HTML that is no comment", path, lineOf(source, n))
+				return ast.WalkContinue, fmt.Errorf("%s:%d: HTML that is no comment", path, lineOf(source, n.Value))
 			}
 			if mark != nil {
 				return ast.WalkContinue, fmt.Errorf("%s:%d: no block follows <!-- %s -->", path, mark.line, mark.kind)
@@ -88,7 +90,7 @@ func read(path string) (*page, error) {
 			first, commands, hidden := strings.Cut(comment, "\n")
 			switch {
 			case hidden && strings.HasPrefix(first, "run"):
-				s := step{kind: "run", line: lineOf(source, n), text: commands + "\n"}
+				s := step{kind: "run", line: lineOf(source, n.Value), text: commands + "\n"}
 				if kind, arg, on := strings.Cut(strings.TrimSpace(strings.TrimPrefix(first, "run")), ":"); on {
 					s.kind, s.arg = kind, strings.TrimSpace(arg)
 				}
@@ -96,9 +98,9 @@ func read(path string) (*page, error) {
 			case comment == "slow":
 				p.slow = true
 			case slices.Contains(marks, kind):
-				mark = &step{kind: kind, arg: strings.TrimSpace(arg), line: lineOf(source, n)}
+				mark = &step{kind: kind, arg: strings.TrimSpace(arg), line: lineOf(source, n.Value)}
 			case !generated.MatchString(comment):
-				return ast.WalkContinue, fmt.Errorf("%s:%d: unknown comment %q", path, lineOf(source, n), comment)
+				return ast.WalkContinue, fmt.Errorf("%s:%d: unknown comment %q", path, lineOf(source, n.Value), comment)
 			}
 		}
 		return ast.WalkContinue, nil
@@ -112,44 +114,27 @@ func read(path string) (*page, error) {
 // firstColumn returns the commands in the first column of a table.
 func firstColumn(source []byte, table *tables.Table) string {
 	var b strings.Builder
-	for row := table.FirstChild(); row != nil; row = row.NextSibling() {
+	for row := table.LastChild().FirstChild(); row != nil; row = row.NextSibling() {
 		for n := row.FirstChild().FirstChild(); n != nil; n = n.NextSibling() {
-			if n.Kind() != ast.KindCodeSpan {
-				continue
+			if code, ok := n.(*ast.CodeSpan); ok {
+				b.WriteString(code.Value.Value(source) + "\n")
 			}
-			for part := n.FirstChild(); part != nil; part = part.NextSibling() {
-				b.Write(part.(*ast.Text).Value(source))
-			}
-			b.WriteByte('\n')
 		}
 	}
 	return b.String()
 }
 
-// content returns the lines of a block.
-func content(source []byte, n ast.Node) string {
-	var b strings.Builder
-	for i := range n.Lines().Len() {
-		line := n.Lines().At(i)
-		b.Write(line.Value(source))
-	}
-	return b.String()
-}
-
-func lineOf(source []byte, n ast.Node) int {
-	if n.Lines().Len() == 0 {
+// lineOf returns the number of the first of the lines, or 0 if there is none.
+func lineOf(source []byte, lines text.Lines) int {
+	if len(lines.Segments()) == 0 {
 		return 0
 	}
-	return strings.Count(string(source[:n.Lines().At(0).Start]), "\n") + 1
+	return strings.Count(string(source[:lines.Segments()[0].Start]), "\n") + 1
 }
 
 // comment returns the text of an HTML comment.
 func comment(source []byte, n *ast.HTMLBlock) (string, bool) {
-	all := content(source, n)
-	if n.HasClosure() {
-		all += string(n.ClosureLine.Value(source))
-	}
-	all, opened := strings.CutPrefix(strings.TrimSpace(all), "<!--")
+	all, opened := strings.CutPrefix(strings.TrimSpace(n.Value.Str(source)), "<!--")
 	all, closed := strings.CutSuffix(all, "-->")
 	return strings.TrimSpace(all), opened && closed
 }
