@@ -12,7 +12,6 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 )
 
 // One of two members refuses all calls. After each attempt, another call takes the turn of the second member.
@@ -38,7 +37,7 @@ func TestBalancer_RepeatsACallAtTheNextMember(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var refusals atomic.Int64
 				learner := startNear(t, func(c *received) error {
 					if c.method != methodStatus.path {

@@ -30,7 +30,6 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/dial"
-	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
 
@@ -119,7 +118,7 @@ func put(revision int64) func(*received) error {
 }
 
 func TestCall_GoesToALiveEndpoint(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, b := startNear(t, put(1)), startNear(t, put(2))
 		c := connectTo(t, Config{Endpoints: []string{nowhere(), a.address, "http://" + b.address}})
 		for a.count(methodPut) == 0 || b.count(methodPut) == 0 {
@@ -368,7 +367,7 @@ func TestAClosedClient(t *testing.T) {
 }
 
 func TestReach(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		nobody := nowhere()
 		c := connectTo(t, Config{Endpoints: []string{nobody, "unix:///nobody/there"}, DialTimeout: 2 * time.Second})
 		began := time.Now()
@@ -406,7 +405,7 @@ func TestReach(t *testing.T) {
 }
 
 func TestClose_EndsACallAtARemovedEndpoint(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error { <-c.ctx.Done(); return nil })
 		c := connectTo(t, Config{Endpoints: []string{a.address}})
 		done := make(chan error, 1)

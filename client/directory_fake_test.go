@@ -11,12 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 )
 
 // The answer to the first Sync is delayed, and a member is added meanwhile.
 func TestSync_KeepsTheNewerList(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var urls []string
 		f := startNear(t, func(c *received) error {
 			if c.nth == 1 {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,6 @@ import (
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/healthpb"
 	"etcd.alt/api/mvccpb"
-	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
 
@@ -42,7 +42,7 @@ func well(revision int64) func(*received) error {
 // If a member hangs, a read goes to another one after a moment, even if its deadline is near. Later calls
 // avoid the member that hangs.
 func TestHealth_AMemberThatHangs(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var hangs atomic.Bool
 		hangs.Store(true)
 		a := startNear(t, func(c *received) error {
@@ -76,7 +76,7 @@ func TestHealth_AMemberThatHangs(t *testing.T) {
 // A member that is cut off from the others still has a leader for an election timeout. A read that it got in
 // that time goes to another member, too.
 func TestHealth_AMemberThatIsCutOff(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			switch {
 			case c.method != methodHealth:
@@ -99,7 +99,7 @@ func TestHealth_AMemberThatIsCutOff(t *testing.T) {
 
 // A write goes to another member if one has no leader.
 func TestHealth_AMemberWithoutALeader(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			if md, _ := metadata.FromIncomingContext(c.ctx); len(md.Get(requireLeader)) == 0 {
 				return answer(codes.Internal, "this call would wait here")
@@ -127,7 +127,7 @@ func TestHealth_AWatchLeavesAMemberThatHangs(t *testing.T) {
 }
 
 func watchAMemberThatHangs(t *testing.T, calls bool) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			if c.method == methodWatch.path {
 				c.create()
@@ -167,7 +167,7 @@ func watchAMemberThatHangs(t *testing.T, calls bool) {
 }
 
 func TestHealth_StreamsShareTheirChecks(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var checks atomic.Int64
 		serve := func(c *received) error {
 			if c.method != methodWatch.path {
@@ -208,7 +208,7 @@ func TestHealth_AWatchIsCheckedAfterSetEndpoints(t *testing.T) {
 		{"others added and leader lost with pings", "a", "ab", true, time.Hour},
 	} {
 		t.Run(one.name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var failed atomic.Bool
 				a := startNear(t, func(c *received) error {
 					md, _ := metadata.FromIncomingContext(c.ctx)
@@ -295,7 +295,7 @@ func TestHealth_AMemberThatSendsDataIsNotSilent(t *testing.T) {
 	})
 	for name, m := range map[string]method{"watch": methodWatch, "range": methodRange} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				a, b := startNear(t, large), startNear(t, large)
 				c := connectTo(t, Config{Endpoints: []string{a.address, b.address}, DialOptions: []grpc.DialOption{slow}})
 				ctx := within(t, 5*time.Minute)
@@ -313,7 +313,7 @@ func TestHealth_AMemberThatSendsDataIsNotSilent(t *testing.T) {
 
 // All calls of a client that need the next token wait for its login.
 func TestHealth_ALoginLeavesAMemberThatHangs(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			<-c.ctx.Done()
 			return c.ctx.Err()
@@ -330,7 +330,7 @@ func TestHealth_ALoginLeavesAMemberThatHangs(t *testing.T) {
 
 // A watch does not stay at a member that is cut off from the others, also if the client makes no calls.
 func TestHealth_AWatchLeavesAMemberWithoutALeader(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := startNear(t, func(c *received) error {
 			if c.method == methodWatch.path && c.nth == 1 {
 				c.create()
@@ -368,7 +368,7 @@ func TestHealth_AWatchLeavesAMemberWithoutALeader(t *testing.T) {
 
 // Without a leader in the whole cluster, a watch still delivers the history.
 func TestHealth_AWatchWithoutALeaderAnywhere(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		lost := func(c *received) error {
 			if md, _ := metadata.FromIncomingContext(c.ctx); len(md.Get(requireLeader)) > 0 {
 				return answer(errs.NoLeader.Code(), errs.NoLeader.Error())
@@ -428,7 +428,7 @@ func TestTLSFiles_FollowTheFiles(t *testing.T) {
 
 // Reads that a member answers from its own data need no leader, whatever they are asked with.
 func TestHealth_SerializableReadsNeedNoLeader(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		lost := func(c *received) error {
 			if md, _ := metadata.FromIncomingContext(c.ctx); len(md.Get(requireLeader)) > 0 {
 				return answer(codes.Unavailable, errs.NoLeader.Error())
@@ -459,7 +459,7 @@ func TestHealth_SerializableReadsNeedNoLeader(t *testing.T) {
 
 // A member that is too busy for checks still sends the rest of an answer that it has begun.
 func TestHealth_ACheckEndsNoAnswerThatHasBegun(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		busy := func(c *received) error {
 			if c.method == methodHealth {
 				<-c.ctx.Done()
@@ -485,7 +485,7 @@ func TestHealth_ACheckEndsNoAnswerThatHasBegun(t *testing.T) {
 
 // Large requests of the client delay all calls, checks included.
 func TestHealth_AReadWaitsIfAllMembersAreSlow(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		slow := func(c *received) error {
 			select {
 			case <-time.After(2 * time.Second):
@@ -501,7 +501,7 @@ func TestHealth_AReadWaitsIfAllMembersAreSlow(t *testing.T) {
 }
 
 func TestHealth_AWaitingReadGoesToTheMemberThatRecovers(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		recovers := time.Now().Add(3 * time.Second)
 		var first atomic.Int64 // the member that got the read first, and recovers
 		hanging := func(id int64) string {
@@ -532,7 +532,7 @@ func TestHealth_AReadDoesNotWaitIfAMemberOnlyLacksALeader(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				a := startNear(t, func(c *received) error {
 					<-c.ctx.Done()
 					return c.ctx.Err()

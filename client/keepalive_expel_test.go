@@ -2,6 +2,7 @@ package client
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -9,13 +10,12 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 )
 
 // Each stream begins with a delay, so one stream after another for all leases would take longer than their TTL.
 func TestKeepAlive_KeepsManyLeasesBesideARefusedOne(t *testing.T) {
 	const leases, refused = 100, 1
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(c *received) error {
 			c.pause(100 * time.Millisecond)
 			for {
@@ -50,7 +50,7 @@ func TestKeepAlive_KeepsManyLeasesBesideARefusedOne(t *testing.T) {
 }
 
 func TestKeepAlive_AProbeExtendsTheDeadline(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(c *received) error { return serveKeepAlive(c, func(int64) int64 { return 30 }) })
 		c := connectTo(t, Config{Endpoints: []string{f.address}})
 		var k keeper

@@ -6,13 +6,11 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"etcd.alt/test/bubble"
 )
 
 // Lease 1 is made due, so its next renewal shows when all leases are scanned.
 func TestKeepAlive_RenewsANewLeaseWithoutAScan(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(c *received) error { return serveKeepAlive(c, func(int64) int64 { return 30 }) })
 		c := connectTo(t, Config{Endpoints: []string{f.address}})
 		first, err := c.KeepAlive(t.Context(), 1)

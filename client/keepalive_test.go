@@ -21,7 +21,6 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
 
@@ -52,7 +51,7 @@ func drained(out <-chan *LeaseKeepAliveResponse) (n int) {
 }
 
 func TestKeepAlive_ContinuesOnANewStream(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const ttl = 4 // in seconds
 		var asked atomic.Int64
 		f := startNear(t, func(c *received) error {
@@ -90,7 +89,7 @@ func TestKeepAlive_ContinuesOnANewStream(t *testing.T) {
 }
 
 func TestKeepAlive_GivesUpWithoutAnAnswer(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var silent atomic.Bool
 		f := startNear(t, func(c *received) error {
 			return serveKeepAlive(c, func(int64) int64 {
@@ -114,7 +113,7 @@ func TestKeepAlive_GivesUpWithoutAnAnswer(t *testing.T) {
 // A member hangs: it accepts requests and answers none. The client keeps the leases alive at
 // another member.
 func TestLeasesOutliveAMemberThatHangs(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var hangs [2]atomic.Bool
 		var asked [2]atomic.Int64
 		var endpoints []string
@@ -166,7 +165,7 @@ func TestLeasesAtASlowMemberAreKept(t *testing.T) {
 		"a short TTL": {1, 9, 2100 * time.Millisecond, 14 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := startNear(t, func(c *received) error {
 					return serveKeepAlive(c, func(int64) int64 {
 						c.pause(one.takes)
@@ -185,7 +184,7 @@ func TestLeasesAtASlowMemberAreKept(t *testing.T) {
 
 // Lease 2 keeps the stream open. The first answer for lease 1 is delayed until its caller has left and a second one has come.
 func TestKeepAlive_IgnoresTheAnswerForAnEarlierCaller(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ttls := make(chan int64, 3)
 		defer close(ttls)
 		f := startNear(t, func(c *received) error { return serveKeepAlive(c, func(int64) int64 { return <-ttls }) })
@@ -211,7 +210,7 @@ func TestKeepAlive_IgnoresTheAnswerForAnEarlierCaller(t *testing.T) {
 }
 
 func TestCloseEndsKeepAlives(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(c *received) error { return serveKeepAlive(c, func(int64) int64 { return 60 }) })
 		c := connectTo(t, Config{Endpoints: []string{f.address}})
 		out, err := c.KeepAlive(t.Context(), 1)
@@ -226,7 +225,7 @@ func TestCloseEndsKeepAlives(t *testing.T) {
 }
 
 func TestKeepAliveOnce(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(c *received) error {
 			if c.nth == 1 {
 				return answer(codes.Unavailable, "etcdserver: no leader")
@@ -245,7 +244,7 @@ func TestKeepAliveOnce(t *testing.T) {
 // If a member does not answer, the next stream goes to another one. gRPC chooses members in turn,
 // and other calls in between have turns, too.
 func TestKeepAlive_AsksAnotherMemberThanTheSilentOne(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var endpoints []string
 		for i := range 3 {
 			f := startNear(t, func(c *received) error {
@@ -346,7 +345,7 @@ func TestManyLeasesAtAMemberThatStandsStill(t *testing.T) {
 
 // A token that is refused again and again is not renewed without a pause.
 func TestATokenThatIsRefusedForEver(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var logins atomic.Int64
 		f := startNear(t, func(c *received) error {
 			if c.method == methodAuthenticate.path {
@@ -368,7 +367,7 @@ func TestATokenThatIsRefusedForEver(t *testing.T) {
 // The token has expired, and logins fail for a minute. A wrong password only slows the attempts down.
 func TestKeepAlive_OutlastsFailedLogins(t *testing.T) {
 	for _, refusal := range []error{errs.Timeout, errs.TooManyRequests, errs.AuthFailed} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			var tokens atomic.Int64
 			f := startNear(t, func(c *received) error {
@@ -398,7 +397,7 @@ func TestKeepAlive_OutlastsFailedLogins(t *testing.T) {
 
 // Before the first answer, the client takes the TTL of the lease from WithGranted.
 func TestTheTTLOfAGrantIsKnown(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(c *received) error {
 			<-c.ctx.Done()
 			return c.ctx.Err()
@@ -511,7 +510,7 @@ func nobody(t *testing.T) string {
 // Without a member, a lease is given up when its TTL has passed. Later, another client may already
 // have its locks.
 func TestKeepAlive_EndsInTimeWithoutAMember(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connectTo(t, Config{Endpoints: []string{nowhere()}, Logger: zap.NewNop()})
 		const leases = 8
 		var ends sync.WaitGroup
@@ -533,7 +532,7 @@ func TestKeepAlive_EndsInTimeWithoutAMember(t *testing.T) {
 // All leases of a client share a stream. A member ends the stream if the user may not renew one of
 // them. The client keeps the others alive.
 func TestKeepAlive_ARefusalConcernsOneLeaseOnly(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const refused = 1
 		f := startNear(t, func(c *received) error {
 			requests := make(chan int64)

@@ -4,17 +4,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"etcd.alt/test/bubble"
 )
 
 // keepAliveWithDelays keeps a lease with a TTL of 30 s alive for up to ten minutes, and returns how long its channel
 // stays open. delay returns the time until an answer, by the time of its request.
 func keepAliveWithDelays(t *testing.T, delay func(at time.Duration) time.Duration) (open time.Duration) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		f := startNear(t, func(c *received) error {
 			return serveKeepAlive(c, func(int64) int64 {
@@ -55,7 +54,7 @@ func TestKeepAlive_ALateAnswerCountsFromItsOwnRequest(t *testing.T) {
 
 // Lease 1 is revoked and granted again with a shorter TTL while its answer is delayed. Lease 2 keeps the stream open.
 func TestKeepAlive_IgnoresALateAnswerForAnEarlierCaller(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		f := startNear(t, func(c *received) error {
 			if c.nth > 1 {
@@ -100,7 +99,7 @@ func connectToSlowHangingWell(t *testing.T, delay func() time.Duration) *Client 
 }
 
 func TestKeepAlive_LeavesAMemberThatHangsAfterALateAnswer(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		c := connectToSlowHangingWell(t, func() time.Duration { return min(2*time.Since(began), 14*time.Second) })
 		out, err := c.KeepAlive(within(t, time.Minute), 1)
@@ -111,7 +110,7 @@ func TestKeepAlive_LeavesAMemberThatHangsAfterALateAnswer(t *testing.T) {
 }
 
 func TestKeepAlive_RemembersTriedMembersAfterALateAnswer(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connectToSlowHangingWell(t, func() time.Duration { return 3 * time.Second })
 		_, err := c.KeepAlive(t.Context(), 1)
 		require.NoError(t, err)

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,13 +12,12 @@ import (
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 )
 
 // The member that a client watches through is cut off from the others. So the client does not see the requests of
 // writers, and must give up its keys.
 func TestLeasing_AMemberThatIsCutOff(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		given := make(chan struct{}, 1)
 		var asked atomic.Bool
 		f := startNear(t, func(c *received) error {
@@ -58,7 +58,7 @@ func TestLeasing_AMemberThatIsCutOff(t *testing.T) {
 }
 
 func TestLeasing_RepeatsAnUnansweredGrant(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Bool
 		serve := refusesDeletions(0)
 		f := startNear(t, func(c *received) error {
@@ -84,7 +84,7 @@ func TestLeasing_RetriesARefusedDeletion(t *testing.T) {
 		"until release":     {1000, 5, 15},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := startNear(t, refusesDeletions(c.refusals))
 				_, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
 				time.Sleep(5 * time.Second)
@@ -98,7 +98,7 @@ func TestLeasing_RetriesARefusedDeletion(t *testing.T) {
 }
 
 func TestLeasing_FreesExpiredValuesAndUnusedKeys(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, refusesDeletions(0))
 		c, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
 		defer release()
@@ -149,7 +149,7 @@ func refusesDeletions(n int) func(*received) error {
 
 // The first read of a key is sent as a transaction. It leaves a member that hangs, like any other read.
 func TestLeasing_AReadLeavesAMemberThatHangs(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var hangs atomic.Bool
 		a := startNear(t, func(c *received) error {
 			if hangs.Load() {

@@ -4,18 +4,18 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 )
 
 // An ordered client asks again if a member is behind what it has seen. Each client has an order of its
 // own.
 func TestOrdered_ReadsNeverGoBack(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		revisions := []int64{10, 9, 5, 11, 3, 12, 4}
 		f := startNear(t, func(c *received) error {
 			if c.method == methodPut.path {
@@ -80,7 +80,7 @@ func TestOrdered_RecordsTheRevisionOfAllAnswers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := startNear(t, func(c *received) error {
 					if c.method == methodRangeStream.path {
 						return c.stream.SendMsg(&etcdserverpb.RangeStreamResponse{RangeResponse: &GetResponse{Header: header(20)}})

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
 
@@ -29,7 +28,7 @@ func removeOnlyEndpoint(t *testing.T, config Config) (*Client, *health) {
 }
 
 func TestCheckMember_AllowsTimeForAConnection(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		distant := grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			select {
 			case <-time.After(2 * checkTimeout):
@@ -46,7 +45,7 @@ func TestCheckMember_AllowsTimeForAConnection(t *testing.T) {
 func TestCheckMember_TakesNoHandshakeForAnAnswer(t *testing.T) {
 	certificate, err := tls.LoadX509KeyPair(member.Certificate(t))
 	require.NoError(t, err)
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(c *received) error { <-c.ctx.Done(); return c.ctx.Err() }, grpc.Creds(credentials.NewServerTLSFromCert(&certificate)))
 		c, h := removeOnlyEndpoint(t, Config{Endpoints: []string{f.address}, TLS: &tls.Config{InsecureSkipVerify: true}})
 		require.False(t, c.checkMember(t.Context(), h, true))
@@ -54,7 +53,7 @@ func TestCheckMember_TakesNoHandshakeForAnAnswer(t *testing.T) {
 }
 
 func TestCheckMember_EndsWithClose(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var silent, ended atomic.Bool
 		dialer := grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			if silent.Load() {
@@ -93,7 +92,7 @@ func TestClose_EndsAStreamAtARemovedEndpoint(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 50 { // gRPC has two errors for this, and the scheduler chooses
-				bubble.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					a := startNear(t, func(c *received) error {
 						_ = c.stream.SendMsg(&etcdserverpb.SnapshotResponse{}) // empty, so valid for both methods
 						<-c.ctx.Done()

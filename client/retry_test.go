@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
-	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
 
@@ -149,7 +148,7 @@ func TestReadsAreRepeatedWhileTheServerIsUnavailable(t *testing.T) {
 }
 
 func TestARepeatedReadEndsWithItsContext(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := startNear(t, func(*received) error { return answer(errs.Timeout.Code(), errs.Timeout.Error()) })
 		c := connectTo(t, Config{Endpoints: []string{f.address}})
 		_, err := c.Get(within(t, 2*time.Second), "k")
@@ -204,7 +203,7 @@ func TestACallWaitsForAConnection(t *testing.T) {
 }
 
 func TestCall_WithoutAServer(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connectTo(t, Config{Endpoints: []string{nowhere()}})
 		_, err := c.Put(within(t, 2*time.Second), "k", "v")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -360,7 +359,7 @@ func TestRetry_NotOfRequestsThatMayBeProcessed(t *testing.T) {
 
 // A call to one endpoint has a connection of its own. It ends with the client as well.
 func TestClose_EndsCallsToOneEndpoint(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		address := nowhere()
 		c := connectTo(t, Config{Endpoints: []string{address}, Logger: zap.NewNop()})
 		ended := make(chan error, 1)

@@ -13,7 +13,6 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
-	"etcd.alt/test/bubble"
 )
 
 // create reads the request for a watcher, and returns its start revision.
@@ -144,7 +143,7 @@ func TestWatch_Refused(t *testing.T) {
 
 // After a compaction the member keeps the ID of a watch until the client cancels it.
 func TestWatch_CancelsACompactedWatch(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		canceled := make(chan int64, 1)
 		f := startNear(t, func(c *received) error {
 			c.create()
@@ -254,7 +253,7 @@ func TestWatch_SharesNoStreamWithOtherMetadata(t *testing.T) {
 }
 
 func TestWatch_CanceledWithoutAMemberLeavesNothing(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connectTo(t, Config{Endpoints: []string{nowhere()}})
 		c.Watch(t.Context(), "stays")
 		for range 10 {

@@ -11,7 +11,6 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
-	"etcd.alt/test/bubble"
 )
 
 // overflow delivers responses of 100 KB to a watch until the client cancels it at the member. It returns their number.
@@ -26,7 +25,7 @@ func overflow(w *watcher) (n int) {
 }
 
 func TestWatcher_ResumedWatchesShareALimit(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connectTo(t, Config{Endpoints: []string{nowhere()}})
 		start := func(ctx context.Context) *watcher {
 			w := &watcher{c: c, ctx: ctx, out: make(chan WatchResponse, 1), forget: func() bool { return true }}
@@ -93,7 +92,7 @@ func (s heldStream) RecvMsg(m any) error {
 func TestWatcher_LeavesNoGapAtItsEnd(t *testing.T) {
 	for _, end := range []string{"cancel", "Close"} {
 		t.Run(end, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := startNear(t, func(c *received) error {
 					c.create()
 					c.send(&etcdserverpb.WatchResponse{Header: header(10), Created: true})

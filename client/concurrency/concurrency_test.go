@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,6 @@ import (
 	"etcd.alt/client"
 	"etcd.alt/client/concurrency"
 	"etcd.alt/server"
-	"etcd.alt/test/bubble"
 	"etcd.alt/test/member"
 )
 
@@ -219,7 +219,7 @@ func TestCancelledCalls_LeaveNoKeys(t *testing.T) {
 
 // A session with a lease that was never renewed ends after the granted TTL.
 func TestSession_EndsAfterTheGrantedTTL(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) { // a busy machine does not delay its clock
+	synctest.Test(t, func(t *testing.T) { // a busy machine does not delay its clock
 		l := bufconn.Listen(64 << 10)
 		silent := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 			if method, _ := grpc.MethodFromServerStream(stream); method == "/etcdserverpb.Lease/LeaseGrant" {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -21,7 +22,6 @@ import (
 	"etcd.alt/internal/machine"
 	"etcd.alt/internal/mvcc"
 	"etcd.alt/internal/rpc"
-	"etcd.alt/test/bubble"
 )
 
 // An unauthenticated client chooses the size of its Authenticate request. Since only the number
@@ -69,7 +69,7 @@ func TestAudit_RecordsARequestThatIsDecodedAfterItsCallHasEnded(t *testing.T) {
 // The deadline of a call may pass between the last check of the RPC engine and the start of the record. That
 // record is never written, so the request must have no effect.
 func TestAudit_RunsNoCallThatEndedBeforeItsRecordBegan(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t, false)
 		log, err := audit.Open(filepath.Join(t.TempDir(), "audit"), nil)
 		require.NoError(t, err)

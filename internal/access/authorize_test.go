@@ -12,7 +12,6 @@ import (
 	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/store"
-	"etcd.alt/test/bubble"
 )
 
 func TestGuard_EnforcesTheAccessOfEachMethod(t *testing.T) {
@@ -89,7 +88,7 @@ func TestGuard_CatchesUpWithANewerJWT(t *testing.T) {
 }
 
 func TestGuard_ChecksAStreamWhenItsRequestArrives(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t, true)
 		m.grantRoot("alice")
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "token", m.login("alice"))

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -16,7 +17,6 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/auth/token"
 	"etcd.alt/internal/store"
-	"etcd.alt/test/bubble"
 )
 
 func TestTokenCache_EndsWithTheToken(t *testing.T) {
@@ -93,7 +93,7 @@ func TestLastingCredential_OutlivesOnlyTheExpiry(t *testing.T) {
 }
 
 func TestLastingCredential_EndsWithItsSigningKey(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t, true)
 		path := filepath.Join(t.TempDir(), "secret")
 		require.NoError(t, os.WriteFile(path, []byte(strings.Repeat("old", 11)), 0o600))
@@ -110,7 +110,7 @@ func TestLastingCredential_EndsWithItsSigningKey(t *testing.T) {
 
 // A call goes on if its key gets another kid, and still ends when that key is removed.
 func TestLastingCredential_FollowsARenamedKey(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t, true)
 		path := filepath.Join(t.TempDir(), "jwks")
 		publish := func(kid string, key ed25519.PrivateKey) {
@@ -165,7 +165,7 @@ func TestClientCertificate_NamesTheUserOfACallWithoutAToken(t *testing.T) {
 }
 
 func TestClock_ReturnsTheArrivalOfEachCall(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t, false)
 		m.g.c.Now = nil
 		for range 5 {
@@ -177,7 +177,7 @@ func TestClock_ReturnsTheArrivalOfEachCall(t *testing.T) {
 
 // The expiry of a JWT is compared with the time of day, which an operator may correct.
 func TestClock_FollowsAStepOfTheWallClock(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t, false)
 		m.g.c.Now = nil
 		m.credential(open, "", m.g.CredentialOf)

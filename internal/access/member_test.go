@@ -10,6 +10,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -34,7 +35,6 @@ import (
 	"etcd.alt/internal/rpc"
 	"etcd.alt/internal/state"
 	"etcd.alt/internal/store"
-	"etcd.alt/test/bubble"
 )
 
 // One method for each methods.Access.
@@ -67,7 +67,7 @@ type laggingMember struct {
 func eachHandler(t *testing.T, test func(*testing.T, *laggingMember)) {
 	for name, streams := range map[string]bool{"inline": false, "stream": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) { test(t, newMember(t, streams)) })
+			synctest.Test(t, func(t *testing.T) { test(t, newMember(t, streams)) })
 		})
 	}
 }

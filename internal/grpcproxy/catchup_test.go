@@ -3,12 +3,11 @@ package grpcproxy
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-
-	"etcd.alt/test/bubble"
 )
 
 // slowStream receives a message after a delay, even if it was canceled meanwhile.
@@ -23,7 +22,7 @@ func (s slowStream) RecvMsg(any) error {
 }
 
 func TestReceiveUnlessQuiet_ReturnsNoMessageOfACanceledStream(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for delay, want := range map[time.Duration]error{quiet - 1: nil, quiet + 1: errCaughtUp} {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			require.Equal(t, want, receiveUnlessQuiet(slowStream{delay: delay}, new(raw), cancel))

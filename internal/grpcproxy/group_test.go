@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"etcd.alt/test/bubble"
 )
 
 // unconnectedGroup returns a group without a stream to a member. Its requests stay in group.out.
@@ -40,7 +38,7 @@ func TestGroup_ForgetsEndedWatchersWhileNoMemberAnswers(t *testing.T) {
 
 func TestGroup_SendsOneProgressRequestAtATime(t *testing.T) {
 	p, _ := startProxy(t, fakeMember(t, hangs))
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := unconnectedGroup(t, p)
 		g.p.seen.Store(5)
 		for range 10 {

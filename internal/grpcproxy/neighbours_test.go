@@ -11,7 +11,6 @@ import (
 
 	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 )
 
 // The request fits the limit, but not with the fields that the proxy adds.
@@ -44,7 +43,7 @@ func TestMetadata_LacksHeadersThatWouldFailASharedStream(t *testing.T) {
 
 // The second watcher has asked for the last event of a quiet key. The first one moves to its watch, and keeps its progress.
 func TestWatch_KeepsItsProgressWhenItIsUnited(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		s.client.ask(watchOf("k"))
 		first := s.accept()
@@ -60,7 +59,7 @@ func TestWatch_KeepsItsProgressWhenItIsUnited(t *testing.T) {
 
 // Without that requirement, the stream would stay at a member that is cut off from the others.
 func TestWatch_RequiresALeaderOnceThereAreSeveralEndpoints(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		s.client.ask(watchOf("k"))
 		alone := s.accept()

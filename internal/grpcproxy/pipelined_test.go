@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	pb "etcd.alt/api/etcdserverpb"
-	"etcd.alt/test/bubble"
 )
 
 func TestWatch_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
@@ -19,7 +18,7 @@ func TestWatch_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
 		codes.ResourceExhausted: wrapperspb.Bytes(make([]byte, defaultMaxSend)),
 	} {
 		t.Run(want.String(), func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				s := newScripted(t)
 				s.client.ask(watchOf("k"))
 				w := s.pending()
@@ -35,7 +34,7 @@ func TestWatch_AnswersTheRequestsBeforeARefusedOne(t *testing.T) {
 
 // The client sends all requests before the member has answered the first one.
 func TestWatch_ReusesTheIDOfACanceledWatcher(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const id = 7
 		s := newScripted(t)
 		s.client.ask(&pb.WatchCreateRequest{Key: []byte("old"), WatchId: id})

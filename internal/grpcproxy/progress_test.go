@@ -12,7 +12,6 @@ import (
 
 	pb "etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
-	"etcd.alt/test/bubble"
 )
 
 // A progress request waits for a watcher that is not attached to a shared watch. That watcher ends instead.
@@ -32,7 +31,7 @@ func TestWatch_AnswersProgressAfterTheAwaitedWatcherEnds(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				const head = 10 * nearby
 				s := newScripted(t)
 				s.client.ask(watchOf("live"))
@@ -92,7 +91,7 @@ func (s *watchStream) requireInterrupted() {
 
 // The member's progress does not cover a watch that it has refused to resume. The client would skip that watch's events.
 func TestWatch_SendsNoProgressAfterARefusedResume(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		s.client.ask(watchOf("k"))
 		w := s.accept()
@@ -108,7 +107,7 @@ func TestWatch_SendsNoProgressAfterARefusedResume(t *testing.T) {
 
 // A resumed watch repeats an incomplete response. The client would join it to the fragments that it already has.
 func TestWatch_RepeatsNoFragmentOnAnInterruptedStream(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		s.client.ask(&pb.WatchCreateRequest{Key: []byte("k"), Fragment: true})
 		w := s.accept()

@@ -16,7 +16,6 @@ import (
 
 	pb "etcd.alt/api/etcdserverpb"
 	"etcd.alt/api/mvccpb"
-	"etcd.alt/test/bubble"
 )
 
 // scriptHead is the revision at which a scripted member creates watches.
@@ -119,7 +118,7 @@ func (w scriptedWatch) open() bool {
 }
 
 func TestCatchUp_ReadsTheHistoryOnOneStream(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		s.askPast("k")
 		w := s.accept()
@@ -133,7 +132,7 @@ func TestCatchUp_ReadsTheHistoryOnOneStream(t *testing.T) {
 }
 
 func TestCatchUp_EndsUnderSteadyWritesWhenTheClientKeepsUp(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		s.askPast("k")
 		w := s.accept()
@@ -151,7 +150,7 @@ func TestCatchUp_EndsUnderSteadyWritesWhenTheClientKeepsUp(t *testing.T) {
 
 func TestCatchUp_EndsWithoutAnEventAtTheHead(t *testing.T) {
 	for _, answers := range []bool{false, true} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := newScripted(t)
 			s.askPast("k")
 			w := s.accept()
@@ -169,7 +168,7 @@ func TestCatchUp_EndsWithoutAnEventAtTheHead(t *testing.T) {
 }
 
 func TestCatchUp_WatchersTakeTurns(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		s.p.sawRevision(10 * nearby)
 		var all []scriptedWatch
@@ -192,7 +191,7 @@ func TestCatchUp_WatchersTakeTurns(t *testing.T) {
 }
 
 func TestCatchUp_AsksForProgressAtOnceIfOthersWait(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		for range mostCatchUps + 2 {
 			s.askPast("k")
@@ -207,7 +206,7 @@ func TestCatchUp_AsksForProgressAtOnceIfOthersWait(t *testing.T) {
 
 func TestCatchUp_AsksForProgressAfterOldEventsIfOthersWait(t *testing.T) {
 	for events, asked := range map[int64]int{1: 1, upstreamBatch: 0} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := newScripted(t)
 			for range mostCatchUps + 1 {
 				s.askPast("k")
@@ -224,7 +223,7 @@ func TestCatchUp_AsksForProgressAfterOldEventsIfOthersWait(t *testing.T) {
 }
 
 func TestCatchUp_AsksForNoProgressWithANegativeRevision(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		for range mostCatchUps + 2 {
 			s.client.ask(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: -5})
@@ -239,7 +238,7 @@ func TestCatchUp_AsksForNoProgressWithANegativeRevision(t *testing.T) {
 
 // etcd 3.4.23 answers a progress request at once, and reports a compacted start revision up to 100 ms later.
 func TestWatch_EarlyProgressDoesNotHideACompaction(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		s.p.sawRevision(scriptHead)
 		s.askPast("k")
@@ -259,7 +258,7 @@ func TestAnswerLimit_EventsPostponeTheTimeout(t *testing.T) {
 	const gap = createPatience / 2
 	// The member hangs after three events, or sends events and never answers.
 	for events, want := range map[int64]time.Duration{3: 3*gap + createPatience, 1000: busyPatience + gap} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := newScripted(t)
 			s.client.ask(watchOf("k"))
 			w := s.accept()
@@ -277,7 +276,7 @@ func TestAnswerLimit_EventsPostponeTheTimeout(t *testing.T) {
 
 func TestAnswerLimit_StaysRaisedForALargeResponse(t *testing.T) {
 	for pause, kept := range map[time.Duration]bool{0: true, holdTime: false} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := newScripted(t)
 			s.client.ask(watchOf("k"))
 			s.pending()

@@ -21,7 +21,6 @@ var tools = map[string][]string{
 	"scripts/notices":      {},
 	"scripts/site":         {},
 	"test/backup":          {"client", "test/member"},
-	"test/bubble":          {},
 	"test/colddisk":        {"internal/segment"},
 	"test/container":       {"api/etcdserverpb", "client", "test/member"},
 	"test/crash":           {"test/member", "test/smalldisk"},
