@@ -114,19 +114,8 @@ func (f *Files) loadPair(m *material) error {
 	if err != nil {
 		return fmt.Errorf("%s %s and %s %s: %w", f.CertName, f.Cert, f.KeyName, f.Key, err)
 	}
-	if err := parseLeaf(&pair); err != nil {
-		return fmt.Errorf("%s %s: %w", f.CertName, f.Cert, err)
-	}
 	m.pair, m.certFile, m.keyFile = &pair, cert, key
 	return nil
-}
-
-// parseLeaf sets pair.Leaf, which package tls leaves nil with GODEBUG=x509keypairleaf=0.
-func parseLeaf(pair *tls.Certificate) (err error) {
-	if pair.Leaf == nil {
-		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
-	}
-	return err
 }
 
 // loadCA reads the authorities into m. After an error, m is unchanged.

@@ -40,9 +40,6 @@ func (s *SelfSigned) paths() (cert, key string) {
 func (s *SelfSigned) ensure(now time.Time) error {
 	cert, key := s.paths()
 	pair, err := tls.LoadX509KeyPair(cert, key)
-	if err == nil {
-		err = parseLeaf(&pair)
-	}
 	from := now.Add(-clockSlack)
 	switch {
 	case err == nil && now.Before(pair.Leaf.NotAfter):

@@ -78,16 +78,3 @@ func TestSelfSigned_SurvivesAClockThatIsAhead(t *testing.T) {
 	require.Greater(t, pair.Leaf.NotAfter, now.AddDate(70, 0, 0))
 	require.Less(t, pair.Leaf.NotBefore, now)
 }
-
-func TestSelfSigned_IsKeptIfTheLibraryParsesNoLeaf(t *testing.T) {
-	t.Setenv("GODEBUG", "x509keypairleaf=0")
-	s := &SelfSigned{Dir: t.TempDir(), Hosts: []string{"localhost"}, Years: 1}
-	var made [2][]byte
-	for i := range made {
-		require.NoError(t, s.ensure(time.Now()))
-		pair, err := tls.LoadX509KeyPair(s.paths())
-		require.NoError(t, err)
-		made[i] = pair.Certificate[0]
-	}
-	require.Equal(t, made[0], made[1])
-}
