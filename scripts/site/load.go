@@ -68,7 +68,7 @@ func load(root string) (*site, error) {
 // parse reads a page.
 func parse(name string, source []byte) *page {
 	p := &page{path: name, title: name, source: source, anchors: map[string]bool{}}
-	p.tree = parser.New(parser.WithExtensions(extension.TableParser), parser.WithAutoHeadingID(), parser.WithIDGenerator(anchors{})).Parse(source)
+	p.tree = parser.New(parser.WithExtensions(extension.NewTableParser()), parser.WithAutoHeadingID(), parser.WithIDGenerator(anchors{})).Parse(source)
 	_ = ast.Walk(p.tree, func(n ast.Node, entering bool) (ast.WalkStatus, error) {
 		if !entering {
 			return ast.WalkContinue, nil

@@ -145,7 +145,7 @@ func (s *site) writePage(folder string, p *page) error {
 		}
 	}
 	var body, out bytes.Buffer
-	if err := html.New(html.WithExtensions(extension.TableHTMLRenderer)).Render(&body, p.source, p.tree); err != nil {
+	if err := html.New(html.WithExtensions(extension.NewTableHTMLRenderer())).Render(&body, p.source, p.tree); err != nil {
 		return err
 	}
 	err := pageTemplate.Execute(&out, map[string]any{

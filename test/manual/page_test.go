@@ -62,7 +62,7 @@ func read(path string) (*page, error) {
 			p.steps = append(p.steps, s)
 		}
 	}
-	err = ast.Walk(parser.New(parser.WithExtensions(extension.TableParser)).Parse(source), func(n ast.Node, entering bool) (ast.WalkStatus, error) {
+	err = ast.Walk(parser.New(parser.WithExtensions(extension.NewTableParser())).Parse(source), func(n ast.Node, entering bool) (ast.WalkStatus, error) {
 		if !entering {
 			return ast.WalkContinue, nil
 		}
