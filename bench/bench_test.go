@@ -179,7 +179,7 @@ func TestJudge(t *testing.T) {
 }
 
 func TestBudget_MissingResultsFail(t *testing.T) {
-	b := &suite{options: options{keys: 1_000_000}, peer: kind{Name: "etcd"}}
+	b := &suite{keys: 1_000_000, peer: kind{Name: "etcd"}}
 	lines, ok := judge(b.limits(), results{})
 	require.False(t, ok)
 	require.Len(t, lines, 49)
@@ -189,7 +189,7 @@ func TestBudget_MissingResultsFail(t *testing.T) {
 }
 
 func TestBudget_FindsItsRows(t *testing.T) {
-	b := &suite{options: options{keys: 1_000_000}, peer: kind{Name: "etcd 3.4.23"}}
+	b := &suite{keys: 1_000_000, peer: kind{Name: "etcd 3.4.23"}}
 	var r results
 	for _, id := range []string{getSerializable, getLinearizable, putSynced, oneGet, onePut, clusterPut, clusterOnePut, authGet, watchEvents, kubeCreate, kubeUpdate, kubeGet, kubeList, kubeEvent, leaseKeepAlive, getMany, putMany} {
 		one := row{ID: id}

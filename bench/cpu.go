@@ -25,9 +25,9 @@ func processCPU(pid int) (time.Duration, error) {
 // parseStat parses /proc/PID/stat. The name of the command, in parentheses, may contain anything, so
 // the fields are counted from the last closing parenthesis.
 func parseStat(b []byte) (time.Duration, error) {
-	i := bytes.LastIndexByte(b, ')')
-	fields := strings.Fields(string(b[i+1:]))
-	if i < 0 || len(fields) < 13 {
+	_, rest, ok := bytes.CutLast(b, []byte(")"))
+	fields := strings.Fields(string(rest))
+	if !ok || len(fields) < 13 {
 		return 0, fmt.Errorf("not a line of /proc/PID/stat: %q", b)
 	}
 	var ticks int64

@@ -16,8 +16,7 @@ func TestKeepAlive_RenewsANewLeaseWithoutAScan(t *testing.T) {
 		first, err := c.KeepAlive(t.Context(), 1)
 		require.NoError(t, err)
 		<-first
-		time.Sleep(shortestLook) // until the second scan
-		synctest.Wait()
+		synctest.Sleep(shortestLook) // until the second scan
 		c.keeper.mu.Lock()
 		c.keeper.mu.kept[1].next = time.Time{}
 		c.keeper.mu.Unlock()
@@ -26,8 +25,7 @@ func TestKeepAlive_RenewsANewLeaseWithoutAScan(t *testing.T) {
 		synctest.Wait()
 		require.Len(t, second, 1)
 		require.Empty(t, first)
-		time.Sleep(shortestLook)
-		synctest.Wait()
+		synctest.Sleep(shortestLook)
 		require.Len(t, first, 1)
 	})
 }

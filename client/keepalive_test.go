@@ -425,7 +425,7 @@ func TestTheTTLOfAGrantIsKnown(t *testing.T) {
 // sendIsBlocked reports whether a keep-alive stream is blocked in a send.
 func sendIsBlocked() bool {
 	stacks := make([]byte, 8<<20)
-	for _, one := range strings.Split(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
+	for one := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
 		if strings.Contains(one, "keepStream).routineSend") && strings.Contains(one, "SendMsg") && strings.Contains(one, "select") {
 			return true
 		}

@@ -61,8 +61,7 @@ func mayArrive(err error) bool {
 	if errors.Is(err, errs.NoLeader) || errors.Is(err, errs.ProposalDropped) || errors.Is(err, errs.NotSupportedForLearner) {
 		return false
 	}
-	var a *answered
-	if errors.As(err, &a) {
+	if _, ok := errors.AsType[*answered](err); ok {
 		return status.Code(err) == codes.Unavailable
 	}
 	switch status.Code(err) {

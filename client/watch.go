@@ -88,8 +88,7 @@ func (c *Client) RequestProgressOf(ctx context.Context) { c.watches.requestProgr
 
 // lastResponse returns the response with which a watch ends.
 func lastResponse(err error) WatchResponse {
-	var c *canceled
-	if errors.As(err, &c) {
+	if c, ok := errors.AsType[*canceled](err); ok {
 		return WatchResponse{Header: c.header, Canceled: true, CompactRevision: c.compacted, CancelReason: c.reason, err: c.why}
 	}
 	return WatchResponse{Canceled: true, err: err}

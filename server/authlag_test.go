@@ -166,7 +166,7 @@ func TestUnknownTokens_RequestsWaitInLimitedMemory(t *testing.T) {
 	cancel()
 	wg.Wait()
 	kept := int64(0) // by the server; the client is in this process, too
-	for _, stack := range strings.Split(profile.String(), "\n\n") {
+	for stack := range strings.SplitSeq(profile.String(), "\n\n") {
 		for _, one := range regexp.MustCompile(`(?m)^\d+: (\d+) \[.*\n(?:#.*\n)*#.*KeepPayload`).FindAllStringSubmatch(stack, -1) {
 			n, err := strconv.ParseInt(one[1], 10, 64)
 			require.NoError(t, err)

@@ -390,7 +390,7 @@ func (m *Member) askHash(ctx context.Context, own mvcc.Hash, one member.Member) 
 			omitsMarker := own.Marked && m.peers.transport.IsFirstRelease(one.ID)
 			return theirs.Hash, theirs.CompactRevision == own.Compacted && !omitsMarker
 		}
-		if known := (*errs.Error)(nil); errors.As(err, &known) {
+		if _, ok := errors.AsType[*errs.Error](err); ok {
 			return 0, false
 		}
 	}

@@ -9,14 +9,13 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
 )
 
 func TestDelays_LogsLateHeartbeatsAndReads(t *testing.T) {
 	const interval = 100 * time.Millisecond
 	leading := func(alone bool) replica.Status {
-		return replica.Status{Status: raft.Status{IsLeader: true}, CanReadLocally: alone}
+		return replica.Status{IsLeader: true, CanReadLocally: alone}
 	}
 	for name, c := range map[string]struct {
 		pause  time.Duration

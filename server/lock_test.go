@@ -224,7 +224,7 @@ func TestAMemberThatStopsWaitsForItsLocks(t *testing.T) {
 func outliving() int {
 	stacks := make([]byte, 16<<20)
 	n := 0
-	for _, one := range strings.Split(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
+	for one := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
 		if strings.Contains(one, "recipe.writeKey(") {
 			n++
 		}

@@ -92,7 +92,7 @@ func serveNames(t *testing.T, name string) {
 				continue
 			}
 			asked := query.Questions[0]
-			answer := dnsmessage.Message{Header: dnsmessage.Header{ID: query.ID, Response: true}, Questions: query.Questions}
+			answer := dnsmessage.Message{ID: query.ID, Response: true, Questions: query.Questions}
 			switch {
 			case asked.Name.String() != name+".":
 				answer.RCode = dnsmessage.RCodeNameError

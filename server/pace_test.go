@@ -121,7 +121,7 @@ func TestPace_BackgroundWorkKeepsTheCPULimit(t *testing.T) {
 
 func TestPace_SweepWaitsForTheCPULimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &Member{environment: environment{govern: func() { time.Sleep(time.Second) }}, ready: make(chan struct{})}
+		m := &Member{govern: func() { time.Sleep(time.Second) }, ready: make(chan struct{})}
 		close(m.ready)
 		began, resumed := time.Now(), make(chan time.Duration)
 		m.restSweep(func() { resumed <- time.Since(began) })
@@ -132,7 +132,7 @@ func TestPace_SweepWaitsForTheCPULimit(t *testing.T) {
 
 func TestPace_StartAndStopUseTheWholeCPULimit(t *testing.T) {
 	rests := 0
-	m := &Member{environment: environment{govern: func() { rests++ }}, ready: make(chan struct{}), stopTicks: make(chan struct{})}
+	m := &Member{govern: func() { rests++ }, ready: make(chan struct{}), stopTicks: make(chan struct{})}
 	m.limitCPU()
 	require.Zero(t, rests)
 	close(m.ready)

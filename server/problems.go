@@ -1,6 +1,7 @@
 package server
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -63,10 +64,8 @@ func (p problems) err() error {
 func (p problems) concern(ids ...string) bool {
 	for _, one := range p {
 		for _, about := range one.about {
-			for _, id := range ids {
-				if about == id {
-					return true
-				}
+			if slices.Contains(ids, about) {
+				return true
 			}
 		}
 	}

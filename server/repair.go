@@ -10,7 +10,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -208,7 +207,7 @@ func (p *peers) serveState(_ context.Context, from uint64) (*raftpb.SnapshotMeta
 		return nil, nil, err
 	}
 	p.m.logger.Info("sending the state to a corrupt member", zap.String("peer-id", hex(from)), zap.Uint64("index", a.Index))
-	return &raftpb.SnapshotMetadata{Index: proto.Uint64(a.Index), Term: proto.Uint64(a.Term)}, &copied{content, p}, nil
+	return &raftpb.SnapshotMetadata{Index: new(a.Index), Term: new(a.Term)}, &copied{content, p}, nil
 }
 
 // copied is a copy of the state that is being sent. Closing it allows the next copy.

@@ -41,7 +41,7 @@ func killAfter(t *testing.T, m *Member, last *raftpb.Entry) {
 	put := requestEntry(t, &etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("k")}})
 	entries, hard := append(slices.Repeat([]*raftpb.Entry{put}, 40_000), last), d.Recovered.HardState
 	for i, e := range entries {
-		hard.Commit = proto.Uint64(d.Log.Last().Index + 1 + uint64(i))
+		hard.Commit = new(d.Log.Last().Index + 1 + uint64(i))
 		entries[i] = &raftpb.Entry{Type: e.Type, Term: hard.Term, Index: hard.Commit, Data: e.Data}
 	}
 	require.NoError(t, errors.Join(d.Log.Append(wal.Batch{Entries: entries, HardState: hard}), d.Log.Close(), d.Close()))

@@ -30,8 +30,7 @@ func (e *Error) Error() string { return e.text }
 // Status returns the code and text of err for a client: those of the Error that err is or wraps, or
 // else Unknown and the text of err.
 func Status(err error) (codes.Code, string) {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.code, e.text
 	}
 	return codes.Unknown, err.Error()

@@ -8,7 +8,6 @@ import (
 	"path"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -128,7 +127,7 @@ type renaming struct{ packages, paths map[string]string }
 
 func (r *renaming) file(f file) *descriptorpb.FileDescriptorProto {
 	d := protodesc.ToFileDescriptorProto(f.ours)
-	d.Package, d.Name, d.Options = proto.String(f.pkg), proto.String(filePath(f)), nil
+	d.Package, d.Name, d.Options = new(f.pkg), new(filePath(f)), nil
 	for i, dep := range d.Dependency {
 		if to, ours := r.paths[dep]; ours {
 			d.Dependency[i] = to
@@ -161,7 +160,7 @@ func (r *renaming) name(s *string) *string {
 	}
 	for from, to := range r.packages {
 		if rest, ok := strings.CutPrefix(*s, "."+from+"."); ok {
-			return proto.String("." + to + "." + rest)
+			return new("." + to + "." + rest)
 		}
 	}
 	return s

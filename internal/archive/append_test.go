@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/test/sim/disk"
 )
@@ -30,7 +29,7 @@ func burstWriter(t testing.TB, size int) (write func()) {
 	return func() {
 		for range burstBytes / size {
 			index++
-			w.Take([]*raftpb.Entry{{Index: proto.Uint64(index), Data: data}})
+			w.Take([]*raftpb.Entry{{Index: new(index), Data: data}})
 		}
 		require.NoError(t, w.Write())
 		require.Equal(t, index, w.Last())

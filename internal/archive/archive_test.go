@@ -59,7 +59,7 @@ func newHistory(t *testing.T) *history {
 
 func (h *history) apply(e *raftpb.Entry) []*raftpb.Entry {
 	h.t.Helper()
-	e.Index, e.Term = proto.Uint64(uint64(len(h.log)+1)), proto.Uint64(1)
+	e.Index, e.Term = new(uint64(len(h.log)+1)), proto.Uint64(1)
 	h.log = append(h.log, e)
 	_, err := h.machine.Apply(h.log[len(h.log)-1:], func(uint64) bool { return false })
 	require.NoError(h.t, err)
@@ -682,7 +682,7 @@ func TestTake_DoesNotCountTheLogOfTheStart(t *testing.T) {
 	data := make([]byte, maxWaiting*2/3)
 	var log []*raftpb.Entry
 	for i := range uint64(4) {
-		log = append(log, &raftpb.Entry{Index: proto.Uint64(i + 1), Data: data})
+		log = append(log, &raftpb.Entry{Index: new(i + 1), Data: data})
 	}
 	w := NewWriter(Options{Now: time.Now}, log[:2], 1)
 	w.Take(log[1:2])

@@ -232,7 +232,7 @@ func (o *ownership) path() string { return o.fs.PathJoin(o.dir, ownerFile) }
 func (o *ownership) read() (c claim, err error) {
 	b, err := readFile(o.fs, o.path())
 	if len(b) > 0 && err == nil && (json.Unmarshal(b, &c) != nil || c.ID == "") {
-		c = claim{Owner: Owner{ID: fmt.Sprintf("unknown: %q", b)}}
+		c = claim{ID: fmt.Sprintf("unknown: %q", b)}
 	}
 	return c, err
 }

@@ -66,7 +66,7 @@ func TestHeaders_RestrictThePage(t *testing.T) {
 	for _, path := range []string{Path, Path + "app.js", Path + "nothing"} {
 		header := get(h, http.MethodGet, path).Header
 		policy := map[string]string{}
-		for _, directive := range strings.Split(header.Get("Content-Security-Policy"), "; ") {
+		for directive := range strings.SplitSeq(header.Get("Content-Security-Policy"), "; ") {
 			name, value, _ := strings.Cut(directive, " ")
 			policy[name] = value
 		}

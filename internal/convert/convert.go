@@ -17,7 +17,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/internal/backup"
 	"etcd.alt/internal/datadir"
@@ -405,7 +404,7 @@ func (c *conversion) readLog(file **backup.File) (*upstream.Log, error) {
 	if last := lastTerm(log); last > h.GetTerm() {
 		h = &raftpb.HardState{Term: &last, Commit: h.Commit}
 	}
-	log.HardState = &raftpb.HardState{Term: proto.Uint64(h.GetTerm()), Vote: proto.Uint64(h.GetVote()), Commit: proto.Uint64(max(h.GetCommit(), index))}
+	log.HardState = &raftpb.HardState{Term: new(h.GetTerm()), Vote: new(h.GetVote()), Commit: new(max(h.GetCommit(), index))}
 	if log.Committed < index {
 		err = discardReplaced(*file, log)
 	}

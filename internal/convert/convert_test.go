@@ -456,8 +456,8 @@ func convertWithTerm(t *testing.T, term, uncommitted uint64) {
 	require.EqualValues(t, 2, log.Term, "the term that was also written to the database")
 
 	log.Entries = []*raftpb.Entry{{Index: &index, Term: &term}}
-	log.HardState.Term, log.HardState.Commit = &term, proto.Uint64(index-uncommitted)
-	require.NoError(t, upstream.WriteLog(fs, dir, log, &raftpb.SnapshotMetadata{Index: proto.Uint64(index - 1), Term: proto.Uint64(1)}))
+	log.HardState.Term, log.HardState.Commit = &term, new(index-uncommitted)
+	require.NoError(t, upstream.WriteLog(fs, dir, log, &raftpb.SnapshotMetadata{Index: new(index - 1), Term: proto.Uint64(1)}))
 	require.NoError(t, convert(fs))
 	d := open(t, fs).Data
 	require.Equal(t, term, d.Applied.Term)
@@ -583,7 +583,7 @@ func TestFromUpstream_UsesAReceivedDatabase(t *testing.T) {
 		log, err := upstream.ReadLog(fs, "data/member/wal", math.MaxUint64)
 		require.NoError(t, err)
 		index, term := log.Snapshot, log.HardState.Term
-		log.Entries = []*raftpb.Entry{{Index: proto.Uint64(index + 1), Term: term, Data: make([]byte, 2048)}}[:later]
+		log.Entries = []*raftpb.Entry{{Index: new(index + 1), Term: term, Data: make([]byte, 2048)}}[:later]
 		require.NoError(t, upstream.WriteLog(fs, "data/member/wal", log, &raftpb.SnapshotMetadata{Index: &index, Term: term}))
 		require.NoError(t, fs.Rename("data/member/snap/db", "received"))
 		require.NoError(t, fs.WriteFile("data/member/snap/db", older))

@@ -11,7 +11,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/version"
 	"etcd.alt/internal/backup"
@@ -133,7 +132,7 @@ func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
 	}
 	// After a power cut, the log's commit index may be below the applied index. Upstream ignores a snapshot above the commit
 	// index.
-	r.HardState.Commit = proto.Uint64(max(r.HardState.GetCommit(), d.Applied.Index))
+	r.HardState.Commit = new(max(r.HardState.GetCommit(), d.Applied.Index))
 	if err := upstream.WriteLog(c.FS, log, &upstream.Log{ClusterID: d.Identity.ClusterID, MemberID: d.Identity.MemberID, Entries: entries, HardState: r.HardState}, at); err != nil {
 		return err
 	}

@@ -154,12 +154,10 @@ func (b *board) ask(ctx context.Context, rows []*topRow) {
 	b.answered = answered
 	for _, r := range rows {
 		if r.Index != nil {
-			r.Lag = figure(max(float64(newest)-*r.Index, 0))
+			r.Lag = new(max(float64(newest)-*r.Index, 0))
 		}
 	}
 }
-
-func figure(n float64) *float64 { return &n }
 
 // readStatus fills the row from Maintenance.Status.
 func (r *topRow) readStatus(ctx context.Context, c *client.Client) {
@@ -180,9 +178,9 @@ func (r *topRow) readStatus(ctx context.Context, c *client.Client) {
 		r.State = stateFollower
 	}
 	r.committed = s.RaftIndex
-	r.Index, r.Size, r.Errors = figure(float64(cmp.Or(s.RaftAppliedIndex, s.RaftIndex))), figure(float64(s.DbSize)), s.Errors
+	r.Index, r.Size, r.Errors = new(float64(cmp.Or(s.RaftAppliedIndex, s.RaftIndex))), new(float64(s.DbSize)), s.Errors
 	if s.DbSizeQuota > 0 {
-		r.Quota = figure(float64(cmp.Or(s.DbSizeInUse, s.DbSize)) / float64(s.DbSizeQuota))
+		r.Quota = new(float64(cmp.Or(s.DbSizeInUse, s.DbSize)) / float64(s.DbSizeQuota))
 	}
 }
 
@@ -196,22 +194,22 @@ func (k *known) measure(ctx context.Context, r *topRow) {
 	before, at := k.metrics, k.at
 	k.metrics, k.at = now, time.Now()
 	if n, ok := now.sum("etcd_debugging_mvcc_watcher_total", "", ""); ok {
-		r.Watchers = figure(n)
+		r.Watchers = new(n)
 	}
 	if n, ok := now.sum("process_resident_memory_bytes", "", ""); ok {
-		r.Memory = figure(n)
+		r.Memory = new(n)
 	}
 	if before == nil {
 		return
 	}
 	if n, ok := now.requests(); ok {
 		if last, _ := before.requests(); n >= last { // otherwise the member has restarted
-			r.Requests = figure((n - last) / k.at.Sub(at).Seconds())
+			r.Requests = new((n - last) / k.at.Sub(at).Seconds())
 		}
 	}
 	for _, name := range []string{"etcd_server_request_duration_seconds", "grpc_server_handling_seconds"} {
 		if n, ok := quantile(0.99, before.buckets(name), now.buckets(name)); ok {
-			r.Latency = figure(n)
+			r.Latency = new(n)
 			break
 		}
 	}

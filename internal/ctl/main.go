@@ -173,8 +173,7 @@ func (t *tool) report(err error) int {
 		return status
 	}
 	status := exitError
-	var f *failure
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*failure](err); ok {
 		if status = f.status; f.err == nil {
 			return status
 		}

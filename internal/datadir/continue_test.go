@@ -16,7 +16,7 @@ func TestContinueLog_TakesMoreThanOneBatch(t *testing.T) {
 	data := make([]byte, wal.MaxBatchBytes/(entries-1))
 	begin := &Beginning{HardState: &raftpb.HardState{Term: proto.Uint64(term), Commit: proto.Uint64(1 + entries)}}
 	for i := range uint64(entries) {
-		begin.Entries = append(begin.Entries, &raftpb.Entry{Index: proto.Uint64(2 + i), Term: proto.Uint64(term), Data: data})
+		begin.Entries = append(begin.Entries, &raftpb.Entry{Index: new(2 + i), Term: proto.Uint64(term), Data: data})
 	}
 	o := wal.Options{FS: vfs.Default, Dir: t.TempDir(), NoSync: true}
 	require.NoError(t, continueLog(o, wal.Position{Index: 1, Term: 1}, begin))

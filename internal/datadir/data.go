@@ -271,7 +271,7 @@ func (d *Data) raiseTerm() error {
 	if r.HardState.GetTerm() >= r.Prev.Term {
 		return nil
 	}
-	r.HardState = &raftpb.HardState{Term: proto.Uint64(r.Prev.Term), Commit: proto.Uint64(r.HardState.GetCommit())}
+	r.HardState = &raftpb.HardState{Term: new(r.Prev.Term), Commit: new(r.HardState.GetCommit())}
 	if err := d.Log.Append(wal.Batch{HardState: r.HardState}); err != nil {
 		return err
 	}
@@ -304,7 +304,7 @@ func (d *Data) finishInstall() error {
 		return err
 	}
 	d.Recovered.Prev, d.Recovered.Entries = in.Position, nil
-	d.Recovered.HardState.Commit = proto.Uint64(in.Index)
+	d.Recovered.HardState.Commit = new(in.Index)
 	return nil
 }
 
@@ -406,7 +406,7 @@ func makeLog(o wal.Options, entries []*raftpb.Entry) error {
 	if len(entries) > 0 {
 		err = l.Append(wal.Batch{
 			Entries:   entries,
-			HardState: &raftpb.HardState{Term: proto.Uint64(1), Commit: proto.Uint64(uint64(len(entries)))},
+			HardState: &raftpb.HardState{Term: proto.Uint64(1), Commit: new(uint64(len(entries)))},
 		})
 	}
 	if err == nil {
@@ -417,7 +417,7 @@ func makeLog(o wal.Options, entries []*raftpb.Entry) error {
 
 // continueLog makes the log for an imported state; see Beginning.Fill.
 func continueLog(o wal.Options, from wal.Position, begin *Beginning) error {
-	l, err := wal.Create(o, from, &raftpb.HardState{Term: proto.Uint64(from.Term), Commit: proto.Uint64(from.Index)})
+	l, err := wal.Create(o, from, &raftpb.HardState{Term: new(from.Term), Commit: new(from.Index)})
 	if err != nil {
 		return err
 	}

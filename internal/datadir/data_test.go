@@ -74,7 +74,7 @@ func TestOpen_RaisesTheTermToThatOfTheSnapshot(t *testing.T) {
 func TestOpen_CancelsAnInstallThatHasNotBegun(t *testing.T) {
 	fs := disk.New()
 	d := openMember(t, fs, 2)
-	require.NoError(t, errors.Join(d.Log.Append(wal.Batch{Installing: &wal.Installing{Position: wal.Position{Index: 9, Term: 3}}}), d.Log.Sync()))
+	require.NoError(t, errors.Join(d.Log.Append(wal.Batch{Installing: &wal.Installing{Index: 9, Term: 3}}), d.Log.Sync()))
 	fs = cutPower(t, d, fs)
 	d = openMember(t, fs, 2)
 	fillLog(t, d, 3, 12)

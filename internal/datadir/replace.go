@@ -61,7 +61,7 @@ func (d *Data) Replace(index, term uint64) error {
 		}
 		a, _, err := in.Store.Applied()
 		if err == nil {
-			err = d.Log.Append(wal.Batch{Installing: &wal.Installing{Position: wal.Position{Index: index, Term: term}, ConfState: a.ConfState}})
+			err = d.Log.Append(wal.Batch{Installing: &wal.Installing{Index: index, Term: term, ConfState: a.ConfState}})
 		}
 		if err == nil {
 			err = d.Log.Sync()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -74,10 +75,8 @@ func (d *directory) refuseUpstream() error {
 // upstreamLog reports whether dir has a file of upstream's log.
 func (d *directory) upstreamLog(dir string) (bool, error) {
 	names, err := d.list(dir)
-	for _, name := range names {
-		if upstreamSegment.MatchString(name) {
-			return true, nil
-		}
+	if slices.ContainsFunc(names, upstreamSegment.MatchString) {
+		return true, nil
 	}
 	return false, err
 }

@@ -3,7 +3,6 @@ package grpcproxy
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -52,8 +51,7 @@ func TestGroup_SendsOneProgressRequestAtATime(t *testing.T) {
 		require.NoError(t, g.receive(tooOld))
 		require.Empty(t, g.out.take(), "a member that lags is not asked in a loop")
 		for range 2 { // the member ignores the first of these
-			time.Sleep(progressAgain)
-			synctest.Wait()
+			synctest.Sleep(progressAgain)
 			require.Len(t, g.out.take(), 1)
 		}
 	})

@@ -198,8 +198,7 @@ func TestCatchUp_AsksForProgressAtOnceIfOthersWait(t *testing.T) {
 		}
 		s.accept()
 		require.Empty(t, s.asked)
-		time.Sleep(quiet)
-		synctest.Wait()
+		synctest.Sleep(quiet)
 		require.Len(t, s.asked, 1)
 	})
 }

@@ -182,7 +182,7 @@ func (m *model) live(id int64) *incarnation {
 func (m *model) apply(n int) {
 	for _, e := range m.pending()[:n] {
 		if g := e.LeaseGrant; g != nil && m.live(g.ID) == nil {
-			m.granted[g.ID] = append(m.granted[g.ID], &incarnation{Lease: lease.Lease{ID: g.ID, TTL: g.TTL}})
+			m.granted[g.ID] = append(m.granted[g.ID], &incarnation{ID: g.ID, TTL: g.TTL})
 		}
 		for id := range m.granted {
 			if one := m.live(id); one != nil {

@@ -248,8 +248,7 @@ func TestStream_ReportsTheErrorOfAWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, _ := atFollower(t)
 		s.renew(1)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		require.True(t, s.stopped)
 		require.ErrorIs(t, s.Close(errs.Canceled), errs.Timeout)
 	})

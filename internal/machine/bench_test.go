@@ -34,7 +34,7 @@ func BenchmarkPuts(b *testing.B) {
 					r.Header = &etcdserverpb.RequestHeader{ID: index}
 					data, err := r.MarshalVT()
 					require.NoError(b, err)
-					entries[i] = &raftpb.Entry{Index: proto.Uint64(index), Term: proto.Uint64(1), Data: data}
+					entries[i] = &raftpb.Entry{Index: new(index), Term: proto.Uint64(1), Data: data}
 				}
 				_, err := m.Apply(entries, func(uint64) bool { return false })
 				require.NoError(b, err)

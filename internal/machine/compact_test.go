@@ -45,7 +45,7 @@ func answerTo(t *testing.T, m *Machine, r *etcdserverpb.InternalRaftRequest) Ans
 	r.Header = &etcdserverpb.RequestHeader{ID: index}
 	data, err := r.MarshalVT()
 	require.NoError(t, err)
-	e, err := m.Apply([]*raftpb.Entry{{Index: proto.Uint64(index), Term: proto.Uint64(1), Data: data}}, func(uint64) bool { return true })
+	e, err := m.Apply([]*raftpb.Entry{{Index: new(index), Term: proto.Uint64(1), Data: data}}, func(uint64) bool { return true })
 	require.NoError(t, err)
 	return e.Answers[0]
 }

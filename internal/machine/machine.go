@@ -307,8 +307,7 @@ func (m *Machine) applyRequest(e *raftpb.Entry, wanted func(uint64) bool) error 
 	res := &m.results[len(m.results)-1]
 	err = m.apply(r, e, room, res)
 	if err != nil {
-		var fatal *fatalError
-		if errors.As(err, &fatal) {
+		if fatal, ok := errors.AsType[*fatalError](err); ok {
 			return fatal.err
 		}
 	}

@@ -177,7 +177,7 @@ func (w *world) apply(r *etcdserverpb.InternalRaftRequest) error {
 	if err != nil {
 		return err
 	}
-	e, err := w.m.Apply([]*raftpb.Entry{{Index: proto.Uint64(w.index), Term: proto.Uint64(1), Data: data}}, func(uint64) bool { return true })
+	e, err := w.m.Apply([]*raftpb.Entry{{Index: new(w.index), Term: proto.Uint64(1), Data: data}}, func(uint64) bool { return true })
 	if err != nil {
 		return err
 	}

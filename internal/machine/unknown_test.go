@@ -23,7 +23,7 @@ func TestApply_RequestsOfOtherVersions(t *testing.T) {
 	require.NoError(t, err)
 	apply := func(index uint64, field protowire.Number) error {
 		data := protowire.AppendBytes(protowire.AppendTag(nil, field, protowire.BytesType), []byte("\x12\x03PUT"))
-		_, err := m.Apply([]*raftpb.Entry{{Index: proto.Uint64(index), Term: proto.Uint64(1), Data: data}}, func(uint64) bool { return false })
+		_, err := m.Apply([]*raftpb.Entry{{Index: new(index), Term: proto.Uint64(1), Data: data}}, func(uint64) bool { return false })
 		return err
 	}
 	require.NoError(t, apply(1, 2), "a request of etcd 2 has no effect")

@@ -39,17 +39,17 @@ func AddLearner(m Member, maxLearners int) (*raftpb.ConfChange, error) {
 
 // Update returns the change that sets the peer URLs of a member.
 func Update(id uint64, peerURLs []string) (*raftpb.ConfChange, error) {
-	return newChange(raftpb.ConfChangeUpdateNode, change{Member: Member{ID: id, PeerURLs: peerURLs}})
+	return newChange(raftpb.ConfChangeUpdateNode, change{ID: id, PeerURLs: peerURLs})
 }
 
 // Promote returns the change that makes a learner a voter.
 func Promote(id uint64) (*raftpb.ConfChange, error) {
-	return newChange(raftpb.ConfChangeAddNode, change{Member: Member{ID: id}, Promote: true})
+	return newChange(raftpb.ConfChangeAddNode, change{ID: id, Promote: true})
 }
 
 // Remove returns the change that removes a member.
 func Remove(id uint64) *raftpb.ConfChange {
-	return &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: proto.Uint64(id)}
+	return &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(id)}
 }
 
 func newChange(kind raftpb.ConfChangeType, context change) (*raftpb.ConfChange, error) {
@@ -57,7 +57,7 @@ func newChange(kind raftpb.ConfChangeType, context change) (*raftpb.ConfChange, 
 	if err != nil {
 		return nil, fmt.Errorf("member: %w", err)
 	}
-	return &raftpb.ConfChange{Type: kind.Enum(), NodeId: proto.Uint64(context.ID), Context: b}, nil
+	return &raftpb.ConfChange{Type: kind.Enum(), NodeId: new(context.ID), Context: b}, nil
 }
 
 // Change decodes and validates the configuration change in the data of an entry. It returns the next view and the

@@ -16,7 +16,7 @@ func TestChange_EntriesAsRecorded(t *testing.T) {
 	const id = 1141719591988965825
 	encode := func(c *raftpb.ConfChange, err error, request uint64) string {
 		require.NoError(t, err)
-		c.Id = proto.Uint64(request)
+		c.Id = new(request)
 		b, err := proto.Marshal(c)
 		require.NoError(t, err)
 		return hex.EncodeToString(b)

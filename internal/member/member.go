@@ -37,7 +37,7 @@ func Bootstrap(members []Member) ([]*raftpb.Entry, error) {
 		entries[i] = &raftpb.Entry{
 			Type:  raftpb.EntryConfChange.Enum(),
 			Term:  proto.Uint64(1),
-			Index: proto.Uint64(uint64(i) + 1),
+			Index: new(uint64(i) + 1),
 			Data:  data,
 		}
 	}

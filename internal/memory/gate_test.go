@@ -48,8 +48,7 @@ func (g *gated) admitted() (n int) {
 }
 
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func TestMargin_IsSmallForASmallHeap(t *testing.T) {

@@ -49,8 +49,7 @@ func TestLimiter_FollowsTheHeapAndTheContainer(t *testing.T) {
 			if usable.Swap(step.usable) != step.usable {
 				time.Sleep(usableInterval)
 			}
-			time.Sleep(shortInterval)
-			synctest.Wait()
+			synctest.Sleep(shortInterval)
 			require.Equal(t, step.limit, limit.Load(), step.name)
 			bytes, short := l.Short()
 			require.Equal(t, step.short, short, step.name)

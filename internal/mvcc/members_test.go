@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sort"
 	"strings"
@@ -92,9 +93,7 @@ func TestUpdate_TwoMembersAgree(t *testing.T) {
 				ra, rb := a.u.End(), b.u.End()
 				require.Equal(t, ra, rb)
 				c := map[string]string{}
-				for k, v := range cur {
-					c[k] = v
-				}
+				maps.Copy(c, cur)
 				hist[ra] = c
 				if r.IntN(40) == 0 {
 					at := a.u.Revision() - r.Int64N(20)

@@ -80,7 +80,7 @@ func message(kind raftpb.MessageType, change ...func(m *raftpb.Message)) *raftpb
 
 func withEntry(kind raftpb.EntryType, data []byte) func(m *raftpb.Message) {
 	return func(m *raftpb.Message) {
-		m.Entries = []*raftpb.Entry{{Type: &kind, Data: data, Term: m.Term, Index: proto.Uint64(m.GetIndex() + 1)}}
+		m.Entries = []*raftpb.Entry{{Type: &kind, Data: data, Term: m.Term, Index: new(m.GetIndex() + 1)}}
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // BenchmarkSend sends MsgApps with entries of 1 KiB from one member to another, with up to 512
@@ -27,13 +26,13 @@ func BenchmarkSend(b *testing.B) {
 			data := make([]byte, 1024)
 			one, term, self, other := raftpb.MsgApp, uint64(3), uint64(1), uint64(2)
 			entry := func(i int) *raftpb.Entry {
-				return &raftpb.Entry{Term: &term, Index: proto.Uint64(uint64(i) + 1), Data: data}
+				return &raftpb.Entry{Term: &term, Index: new(uint64(i) + 1), Data: data}
 			}
 			b.SetBytes(int64(entries * len(data)))
 			b.ReportAllocs()
 			b.ResetTimer()
 			for i := range b.N {
-				m := &raftpb.Message{Type: &one, From: &self, To: &other, Term: &term, LogTerm: &term, Index: proto.Uint64(uint64(i * entries)), Commit: &term}
+				m := &raftpb.Message{Type: &one, From: &self, To: &other, Term: &term, LogTerm: &term, Index: new(uint64(i * entries)), Commit: &term}
 				for e := range entries {
 					m.Entries = append(m.Entries, entry(i*entries+e))
 				}

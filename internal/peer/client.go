@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/netip"
 	"strconv"
@@ -193,9 +194,7 @@ func (c *Client) askBounded(ctx context.Context, method, url, path string, h htt
 	if err != nil {
 		return nil, fmt.Errorf("peer: %w", err)
 	}
-	for name, values := range h {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, h)
 	resp, err := c.do(path, req)
 	if err != nil {
 		return nil, fmt.Errorf("peer: %w", err)

@@ -602,7 +602,7 @@ func TestStream_ChecksProposalsButNotTheEntriesOfALeader(t *testing.T) {
 func goroutines() (n int, stacks string) {
 	b := make([]byte, 4<<20)
 	b = b[:runtime.Stack(b, true)]
-	for _, g := range strings.Split(string(b), "\n\n") {
+	for g := range strings.SplitSeq(string(b), "\n\n") {
 		if strings.Contains(g, "etcd.alt/internal/peer.(") || strings.Contains(g, "net/http.(*persistConn)") {
 			n++
 			stacks += g + "\n\n"

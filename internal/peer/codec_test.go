@@ -17,9 +17,9 @@ import (
 
 // appOf returns a MsgApp with n entries of the given size after (term, index).
 func appOf(from, to, term, index uint64, n, size int) *raftpb.Message {
-	m := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: &from, To: &to, Term: &term, LogTerm: &term, Index: &index, Commit: proto.Uint64(index)}
+	m := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: &from, To: &to, Term: &term, LogTerm: &term, Index: &index, Commit: new(index)}
 	for i := range n {
-		m.Entries = append(m.Entries, &raftpb.Entry{Term: &term, Index: proto.Uint64(index + 1 + uint64(i)), Data: bytes.Repeat([]byte{byte(i)}, size)})
+		m.Entries = append(m.Entries, &raftpb.Entry{Term: &term, Index: new(index + 1 + uint64(i)), Data: bytes.Repeat([]byte{byte(i)}, size)})
 	}
 	return m
 }
@@ -80,10 +80,10 @@ func TestEntriesAreWrittenAsTheLibraryDoes(t *testing.T) {
 			e.Type = raftpb.EntryType(random.IntN(3)).Enum()
 		}
 		if random.IntN(4) > 0 {
-			e.Term = proto.Uint64(random.Uint64() >> random.IntN(64))
+			e.Term = new(random.Uint64() >> random.IntN(64))
 		}
 		if random.IntN(4) > 0 {
-			e.Index = proto.Uint64(random.Uint64() >> random.IntN(64))
+			e.Index = new(random.Uint64() >> random.IntN(64))
 		}
 		if random.IntN(4) > 0 {
 			e.Data = make([]byte, random.IntN(300))
@@ -235,7 +235,7 @@ func TestManySmallPartsAreRefused(t *testing.T) {
 
 func TestOlderHeartbeatsAreKnown(t *testing.T) {
 	old := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), To: proto.Uint64(0), From: proto.Uint64(0), Term: proto.Uint64(0),
-		LogTerm: proto.Uint64(0), Index: proto.Uint64(0), Commit: proto.Uint64(0), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{}}, Reject: proto.Bool(false)}
+		LogTerm: proto.Uint64(0), Index: proto.Uint64(0), Commit: proto.Uint64(0), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{}}, Reject: new(false)}
 	b, err := appendFrame(nil, old)
 	require.NoError(t, err)
 	m, n, err := (&messageDecoder{r: bufio.NewReader(bytes.NewReader(b))}).decode()

@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/test/member"
 )
@@ -28,7 +27,7 @@ func voter(n *node, m *raftpb.Message) error {
 	case raftpb.MsgHeartbeat:
 		answer.Type = raftpb.MsgHeartbeatResp.Enum()
 	case raftpb.MsgApp:
-		answer.Type, answer.Index = raftpb.MsgAppResp.Enum(), proto.Uint64(m.GetIndex()+uint64(len(m.Entries)))
+		answer.Type, answer.Index = raftpb.MsgAppResp.Enum(), new(m.GetIndex()+uint64(len(m.Entries)))
 	default:
 		return nil
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/errs"
 )
@@ -137,5 +136,5 @@ func (c *Client) requestState(ctx context.Context, url string, from uint64) (*ra
 		discard(resp.Body)
 		return nil, nil, err
 	}
-	return &raftpb.SnapshotMetadata{Index: proto.Uint64(index), Term: proto.Uint64(term)}, resp.Body, nil
+	return &raftpb.SnapshotMetadata{Index: new(index), Term: new(term)}, resp.Body, nil
 }

@@ -13,7 +13,7 @@ import (
 // Parse reads a comma-separated list of URLs, and sorts them.
 func Parse(s string) ([]url.URL, error) {
 	var us []url.URL
-	for _, part := range strings.Split(s, ",") {
+	for part := range strings.SplitSeq(s, ",") {
 		part = strings.TrimSpace(part)
 		if part == "" {
 			continue

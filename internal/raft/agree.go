@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // A member that was restored from an old copy of its disk has forgotten votes and entries. The
@@ -136,7 +135,7 @@ func (n *Node) examineAppend(m *raftpb.Message, commit uint64) (*raftpb.Message,
 	case prev >= commit:
 		return m, nil
 	case end > commit:
-		m.Index, m.LogTerm, m.Entries = proto.Uint64(commit), entries[commit-prev-1].Term, entries[commit-prev:]
+		m.Index, m.LogTerm, m.Entries = new(commit), entries[commit-prev-1].Term, entries[commit-prev:]
 		return m, nil
 	}
 	known := min(end, n.final)
@@ -146,7 +145,7 @@ func (n *Node) examineAppend(m *raftpb.Message, commit uint64) (*raftpb.Message,
 		// endless loop.
 		return nil, nil
 	}
-	n.answer(m, &raftpb.Message{Index: proto.Uint64(known)})
+	n.answer(m, &raftpb.Message{Index: new(known)})
 	return heartbeat(m), nil
 }
 
@@ -190,7 +189,7 @@ func (n *Node) diverged(m *raftpb.Message, index uint64) error {
 
 // answer answers an append in place of the library.
 func (n *Node) answer(m, response *raftpb.Message) {
-	response.Type, response.From, response.To, response.Term = raftpb.MsgAppResp.Enum(), proto.Uint64(n.id), m.From, m.Term
+	response.Type, response.From, response.To, response.Term = raftpb.MsgAppResp.Enum(), new(n.id), m.From, m.Term
 	n.ready = n.gate.pass(n.ready, []*raftpb.Message{response})
 }
 

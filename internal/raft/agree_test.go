@@ -11,13 +11,13 @@ import (
 
 func appendFrom(from, term, prev, prevTerm, commit uint64, entries ...*raftpb.Entry) *raftpb.Message {
 	return &raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), From: proto.Uint64(from), To: proto.Uint64(1), Term: proto.Uint64(term),
-		Index: proto.Uint64(prev), LogTerm: proto.Uint64(prevTerm), Commit: proto.Uint64(commit), Entries: entries,
+		Type: raftpb.MsgApp.Enum(), From: new(from), To: proto.Uint64(1), Term: new(term),
+		Index: new(prev), LogTerm: new(prevTerm), Commit: new(commit), Entries: entries,
 	}
 }
 
 func heartbeatFrom(from, term, commit uint64) *raftpb.Message {
-	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(from), To: proto.Uint64(1), Term: proto.Uint64(term), Commit: proto.Uint64(commit)}
+	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(from), To: proto.Uint64(1), Term: new(term), Commit: new(commit)}
 }
 
 // responses returns the answers to appends among messages.
@@ -193,7 +193,7 @@ func TestNode_DoesNotCountAnAnswerAboveItsLastEntry(t *testing.T) {
 	require.NoError(t, n.Step(vote(2, 1, 4)))
 	settle(t, n) // an empty entry 6
 	answer := func(index uint64) *raftpb.Message {
-		return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), Term: proto.Uint64(4), Index: proto.Uint64(index)}
+		return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), Term: proto.Uint64(4), Index: new(index)}
 	}
 	require.NoError(t, n.Step(answer(9)))
 	settle(t, n)
@@ -207,7 +207,7 @@ func TestNode_DoesNotCountAnAnswerAboveItsLastEntry(t *testing.T) {
 func TestNode_HasNoVoteForACandidateWithoutCommittedEntries(t *testing.T) {
 	ask := func(index, term uint64) []*raftpb.Message {
 		n := follower(t)
-		require.NoError(t, n.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: proto.Uint64(2), Term: proto.Uint64(9), Index: proto.Uint64(index), LogTerm: proto.Uint64(term)}))
+		require.NoError(t, n.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: proto.Uint64(2), Term: proto.Uint64(9), Index: new(index), LogTerm: new(term)}))
 		sent, _, _ := settle(t, n)
 		return sent
 	}

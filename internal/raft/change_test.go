@@ -9,12 +9,12 @@ import (
 )
 
 func acknowledgement(from, term, index uint64) *raftpb.Message {
-	return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(from), To: proto.Uint64(1), Term: proto.Uint64(term), Index: proto.Uint64(index)}
+	return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: new(from), To: proto.Uint64(1), Term: new(term), Index: new(index)}
 }
 
 func removalOf(t *testing.T, id uint64) (*raftpb.ConfChange, []byte) {
 	t.Helper()
-	change := &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: proto.Uint64(id)}
+	change := &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(id)}
 	data, err := proto.Marshal(change)
 	require.NoError(t, err)
 	return change, data

@@ -121,7 +121,7 @@ func New(c Config) (*Node, error) {
 	// A HardState that changes only Commit needs no sync, so the store may be ahead of the one
 	// on disk. Applied entries were committed.
 	if hard.GetCommit() < c.Applied {
-		hard.Commit = proto.Uint64(c.Applied)
+		hard.Commit = new(c.Applied)
 	}
 	if hard.GetCommit() > log.last() {
 		return nil, fmt.Errorf("raft: commit index %d is above the last entry %d: %w", hard.GetCommit(), log.last(), ErrLogLost)

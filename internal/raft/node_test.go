@@ -11,11 +11,11 @@ import (
 )
 
 func hardState(term, vote, commit uint64) *raftpb.HardState {
-	return &raftpb.HardState{Term: proto.Uint64(term), Vote: proto.Uint64(vote), Commit: proto.Uint64(commit)}
+	return &raftpb.HardState{Term: new(term), Vote: new(vote), Commit: new(commit)}
 }
 
 func entry(term, index uint64, data string) *raftpb.Entry {
-	return &raftpb.Entry{Term: proto.Uint64(term), Index: proto.Uint64(index), Data: []byte(data)}
+	return &raftpb.Entry{Term: new(term), Index: new(index), Data: []byte(data)}
 }
 
 func newNode(t *testing.T, id uint64, hs *raftpb.HardState, applied uint64, voters []uint64, entries ...*raftpb.Entry) *Node {
@@ -56,7 +56,7 @@ func settle(t *testing.T, n *Node, changes ...*raftpb.ConfChange) (sent []*raftp
 }
 
 func vote(from, to, term uint64) *raftpb.Message {
-	return &raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: proto.Uint64(from), To: proto.Uint64(to), Term: proto.Uint64(term)}
+	return &raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: new(from), To: new(to), Term: new(term)}
 }
 
 // A leader was elected by two other votes, and its own vote is not on disk. It sends nothing of

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // proof keeps the last non-empty entry that was compacted from a log, and the empty entries
@@ -77,7 +76,7 @@ func (n *Node) show(to uint64) {
 	}
 	s := n.raw.BasicStatus()
 	n.ready = n.gate.pass(n.ready, []*raftpb.Message{{
-		Type: raftpb.MsgApp.Enum(), From: proto.Uint64(n.id), To: proto.Uint64(to), Term: s.HardState.Term,
-		Index: proto.Uint64(p.first() - 1), LogTerm: proto.Uint64(p.term), Entries: slices.Clone(p.entries), Commit: proto.Uint64(n.log.prevIndex),
+		Type: raftpb.MsgApp.Enum(), From: new(n.id), To: new(to), Term: s.HardState.Term,
+		Index: new(p.first() - 1), LogTerm: new(p.term), Entries: slices.Clone(p.entries), Commit: new(n.log.prevIndex),
 	}})
 }

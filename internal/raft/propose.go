@@ -4,7 +4,6 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
-	"google.golang.org/protobuf/proto"
 )
 
 // ErrDropped is returned for a proposal that is in no log and never will be: there is no
@@ -80,7 +79,7 @@ func (n *Node) propose(entries []*raftpb.Entry, checkedAt *uint64) error {
 	}
 	return n.raw.Step(&raftpb.Message{
 		Type:    raftpb.MsgProp.Enum(),
-		From:    proto.Uint64(n.id),
+		From:    new(n.id),
 		Index:   checkedAt,
 		Entries: entries,
 	})
@@ -97,7 +96,7 @@ func (n *Node) ProposeChange(data []byte) error {
 		return ErrDropped
 	}
 	entries := []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Data: data}}
-	if err := n.propose(entries, proto.Uint64(n.applied)); err != nil {
+	if err := n.propose(entries, new(n.applied)); err != nil {
 		return err
 	}
 	if entries[0].GetType() != raftpb.EntryConfChange {
@@ -117,8 +116,8 @@ func (n *Node) Outdated(m *raftpb.Message) *raftpb.Message {
 		return nil
 	}
 	return &raftpb.Message{
-		Type: raftpb.MsgProp.Enum(), From: proto.Uint64(n.id), To: m.From, Entries: m.Entries,
-		Reject: proto.Bool(true), RejectHint: proto.Uint64(n.confIndex),
+		Type: raftpb.MsgProp.Enum(), From: new(n.id), To: m.From, Entries: m.Entries,
+		Reject: new(true), RejectHint: new(n.confIndex),
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // A leader answers a barrier and is replaced before its log was compared. It may have lost entries,
@@ -13,7 +12,7 @@ import (
 func TestReadIndex_DropsTheAnswerOfAnUnprovenLeader(t *testing.T) {
 	n := follower(t)
 	answer := func(from, term, id, index uint64) *raftpb.Message {
-		return &raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), From: proto.Uint64(from), Term: proto.Uint64(term), Index: proto.Uint64(index),
+		return &raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), From: new(from), Term: new(term), Index: new(index),
 			Entries: []*raftpb.Entry{{Data: []byte{0, 0, 0, 0, 0, 0, 0, byte(id)}}}}
 	}
 	require.NoError(t, n.Step(heartbeatFrom(2, 5, 0)))

@@ -106,8 +106,8 @@ func (n *Node) FinalHeartbeats() []*raftpb.Message {
 			continue
 		}
 		out = append(out, &raftpb.Message{
-			Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(n.id), To: proto.Uint64(p.ID),
-			Term: proto.Uint64(d.term), Commit: proto.Uint64(min(p.Match, n.applied)),
+			Type: raftpb.MsgHeartbeat.Enum(), From: new(n.id), To: new(p.ID),
+			Term: new(d.term), Commit: new(min(p.Match, n.applied)),
 		})
 	}
 	return out
@@ -144,8 +144,8 @@ func (n *Node) prepareRemovalMessages(before []Progress) {
 			}
 		}
 		n.removals = n.gate.pass(n.removals, []*raftpb.Message{{
-			Type: raftpb.MsgApp.Enum(), From: proto.Uint64(n.id), To: proto.Uint64(p.ID), Term: proto.Uint64(s.HardState.GetTerm()),
-			LogTerm: proto.Uint64(logTerm), Index: proto.Uint64(prev), Entries: entries, Commit: proto.Uint64(n.applied),
+			Type: raftpb.MsgApp.Enum(), From: new(n.id), To: new(p.ID), Term: new(s.HardState.GetTerm()),
+			LogTerm: new(logTerm), Index: new(prev), Entries: entries, Commit: new(n.applied),
 		}})
 	}
 }
@@ -163,8 +163,8 @@ func (n *Node) tellCommit(candidate *raftpb.Message, term uint64) {
 		return
 	}
 	n.ready = n.gate.pass(n.ready, []*raftpb.Message{{
-		Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(n.id), To: candidate.From, Term: proto.Uint64(term),
-		Commit: proto.Uint64(known), LogTerm: proto.Uint64(logTerm),
+		Type: raftpb.MsgHeartbeatResp.Enum(), From: new(n.id), To: candidate.From, Term: new(term),
+		Commit: new(known), LogTerm: new(logTerm),
 	}})
 }
 
@@ -179,7 +179,7 @@ func (n *Node) learnCommit(m *raftpb.Message, s Status) {
 	// again, because an unfinished write may replace the entry in n.log. The response is addressed to raft.None,
 	// and Appended drops it.
 	_ = n.raw.Step(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), To: proto.Uint64(n.id), Term: proto.Uint64(s.Term),
-		Index: proto.Uint64(commit), LogTerm: proto.Uint64(m.GetLogTerm()), Commit: proto.Uint64(commit),
+		Type: raftpb.MsgApp.Enum(), To: new(n.id), Term: new(s.Term),
+		Index: new(commit), LogTerm: new(m.GetLogTerm()), Commit: new(commit),
 	})
 }

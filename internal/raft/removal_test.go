@@ -18,7 +18,7 @@ func TestRemoval_ReachesTheRemovedMember(t *testing.T) {
 	settle(t, leader)
 	ack := func(index uint64) {
 		require.NoError(t, leader.Step(&raftpb.Message{
-			Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(2), Index: proto.Uint64(index),
+			Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(2), Index: new(index),
 		}))
 	}
 	ack(2)

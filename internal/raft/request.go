@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // maxAsked is the number of ticks in which a follower asks a leader for one entry. The limit is needed because a leader
@@ -48,7 +47,7 @@ func (n *Node) ask(m *raftpb.Message) *raftpb.Message {
 	if index >= n.log.prevIndex {
 		term, _ = n.log.Term(index)
 	}
-	n.answer(m, &raftpb.Message{Index: m.Index, Reject: proto.Bool(true), RejectHint: proto.Uint64(index), LogTerm: proto.Uint64(term), Commit: proto.Uint64(n.final)})
+	n.answer(m, &raftpb.Message{Index: m.Index, Reject: new(true), RejectHint: new(index), LogTerm: new(term), Commit: new(n.final)})
 	return heartbeat(m)
 }
 

@@ -4,7 +4,6 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
-	"google.golang.org/protobuf/proto"
 )
 
 // The commit of a configuration change is on the leader's disk before any other member learns of
@@ -16,7 +15,7 @@ import (
 // commit index in m to the entry before the change.
 func (n *Node) concealCommit(m *raftpb.Message) {
 	if n.durableCommit < n.lastChange && n.lastChange <= m.GetCommit() {
-		m.Commit = proto.Uint64(n.lastChange - 1)
+		m.Commit = new(n.lastChange - 1)
 	}
 }
 
@@ -30,8 +29,8 @@ func (n *Node) revealCommit() {
 	n.raw.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id != n.id && p.Match >= n.lastChange {
 			n.ready = n.gate.pass(n.ready, []*raftpb.Message{{
-				Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(n.id), To: proto.Uint64(id),
-				Term: proto.Uint64(s.HardState.GetTerm()), Commit: proto.Uint64(min(p.Match, s.HardState.GetCommit())),
+				Type: raftpb.MsgHeartbeat.Enum(), From: new(n.id), To: new(id),
+				Term: new(s.HardState.GetTerm()), Commit: new(min(p.Match, s.HardState.GetCommit())),
 			}})
 		}
 	})

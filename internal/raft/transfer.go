@@ -2,7 +2,6 @@ package raft
 
 import (
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // Transfer transfers leadership to a member, if this one leads. Proposals are dropped
@@ -56,7 +55,7 @@ func (n *Node) repeatTimeoutNow() {
 	for _, p := range n.Progress() {
 		if p.ID == t.to && p.Match == last {
 			n.ready = n.gate.pass(n.ready, []*raftpb.Message{{
-				Type: raftpb.MsgTimeoutNow.Enum(), From: proto.Uint64(n.id), To: proto.Uint64(p.ID), Term: proto.Uint64(s.HardState.GetTerm()),
+				Type: raftpb.MsgTimeoutNow.Enum(), From: new(n.id), To: new(p.ID), Term: new(s.HardState.GetTerm()),
 			}})
 		}
 	}

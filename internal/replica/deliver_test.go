@@ -79,7 +79,7 @@ func returns(f func()) bool {
 func TestDeliver_ReturnsUnderLoad(t *testing.T) {
 	r, client := underLoad(t)
 	require.True(t, returns(func() {
-		assert.NoError(t, r.Deliver(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(r.Status().Term)}))
+		assert.NoError(t, r.Deliver(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: new(r.Status().Term)}))
 	}))
 	before := client.n.Load()
 	require.Eventually(t, func() bool { return client.n.Load() > before }, time.Minute, time.Millisecond, "the loop goes on")

@@ -18,7 +18,7 @@ import (
 )
 
 func entryOf(term, index uint64, data []byte) *raftpb.Entry {
-	return &raftpb.Entry{Term: proto.Uint64(term), Index: proto.Uint64(index), Data: data}
+	return &raftpb.Entry{Term: new(term), Index: new(index), Data: data}
 }
 
 // A read of the disk fails while an entry is applied. The tasks behind it wait in the queue of the

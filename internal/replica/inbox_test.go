@@ -20,7 +20,7 @@ func TestProposal_LargestRequestReachesAFollower(t *testing.T) {
 	largest := proto.Uint64(math.MaxUint64)
 	m := &raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: largest, To: largest, Term: largest, Index: largest, LogTerm: largest, Commit: largest, Vote: largest,
-		RejectHint: largest, Reject: proto.Bool(false), Context: make([]byte, 64),
+		RejectHint: largest, Reject: new(false), Context: make([]byte, 64),
 		Entries: []*raftpb.Entry{{Type: raftpb.EntryConfChangeV2.Enum(), Term: largest, Index: largest, Data: data}},
 	}
 	require.LessOrEqual(t, proto.Size(m), raft.LargestMessage)

@@ -77,7 +77,7 @@ func TestProposal_TimesOutEarlyAfterARejectedChange(t *testing.T) {
 	}
 	beginTerm := func(n uint64) { // commits entry n of term n
 		receive(&raftpb.Message{
-			Type: raftpb.MsgApp.Enum(), Term: &n, Index: proto.Uint64(n - 1), LogTerm: proto.Uint64(n - 1), Commit: &n,
+			Type: raftpb.MsgApp.Enum(), Term: &n, Index: new(n - 1), LogTerm: new(n - 1), Commit: &n,
 			Entries: []*raftpb.Entry{{Term: &n, Index: &n}},
 		})
 	}
@@ -90,7 +90,7 @@ func TestProposal_TimesOutEarlyAfterARejectedChange(t *testing.T) {
 	require.NoError(t, core.ProposeChange(7, []byte("a"), func() error { checks++; return nil }, change))
 	require.NoError(t, core.Propose(8, []byte("b"), put))
 	require.NoError(t, core.Turn())
-	receive(&raftpb.Message{Type: raftpb.MsgProp.Enum(), Reject: proto.Bool(true), RejectHint: proto.Uint64(1), Entries: []*raftpb.Entry{{Data: []byte("a")}}})
+	receive(&raftpb.Message{Type: raftpb.MsgProp.Enum(), Reject: new(true), RejectHint: proto.Uint64(1), Entries: []*raftpb.Entry{{Data: []byte("a")}}})
 	require.Equal(t, 2, checks)
 	for range 10 {
 		tick()

@@ -58,7 +58,7 @@ func TestRemoval_IsAppliedWhenItsCommitIsOnDisk(t *testing.T) {
 		t.Helper()
 		core.WriteLog(stages.appends) // the leader has the entries on disk first
 		stages.appends = nil
-		require.NoError(t, core.Receive(&raftpb.Message{Type: kind.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(1), Index: proto.Uint64(index)}))
+		require.NoError(t, core.Receive(&raftpb.Message{Type: kind.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(1), Index: new(index)}))
 		require.NoError(t, core.Turn())
 	}
 	require.NoError(t, core.Turn())

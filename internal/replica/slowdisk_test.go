@@ -51,7 +51,7 @@ func TestLeader_TransfersLeadershipIfItsApplyStageStalls(t *testing.T) {
 	for index := uint64(7); index <= 8; index++ {
 		require.NoError(t, core.Propose(index, []byte("a"), make(answered, 1)))
 		require.NoError(t, core.Turn())
-		receive(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), Index: proto.Uint64(index)})
+		receive(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), Index: new(index)})
 	}
 	require.Len(t, stages.tasks, 2)
 	tick(limit)

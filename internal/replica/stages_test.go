@@ -53,7 +53,7 @@ func (f *stepped) receive(m *raftpb.Message) {
 // commit gives the Core the next entry, with size bytes, as committed.
 func (f *stepped) commit(index uint64, size int) {
 	f.receive(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), Index: proto.Uint64(index - 1), LogTerm: proto.Uint64(min(index-1, 1)), Commit: proto.Uint64(index),
+		Type: raftpb.MsgApp.Enum(), Index: new(index - 1), LogTerm: new(min(index-1, 1)), Commit: new(index),
 		Entries: []*raftpb.Entry{entryOf(1, index, make([]byte, size))},
 	})
 }

@@ -14,7 +14,7 @@ import (
 
 func TestProposal_TimesOutWithTheLikelyReason(t *testing.T) {
 	heartbeat := func(from, term uint64) *raftpb.Message {
-		return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(from), To: proto.Uint64(1), Term: proto.Uint64(term)}
+		return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(from), To: proto.Uint64(1), Term: new(term)}
 	}
 	connected := true
 	for name, c := range map[string]struct {

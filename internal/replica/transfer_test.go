@@ -65,7 +65,7 @@ func sendingSnapshot(t *testing.T, electionTicks int) (*Core, *copying, func(*ra
 	require.NoError(t, core.Turn())
 	receive(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: proto.Uint64(2)})
 	receive(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), Index: proto.Uint64(6)})
-	receive(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(3), Index: proto.Uint64(5), Reject: proto.Bool(true)}) // its log is empty
+	receive(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(3), Index: proto.Uint64(5), Reject: new(true)}) // its log is empty
 	for range 3 {
 		core.Tick()
 		require.NoError(t, core.Turn())

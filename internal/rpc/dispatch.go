@@ -232,12 +232,10 @@ func (c *Conn) refuse(id uint32, end bool, httpStatus int, contentType string, s
 
 // unknown returns the status for a path without a method.
 func (s *Server) unknown(path string) *status.Status {
-	name := strings.TrimPrefix(path, "/")
-	slash := strings.LastIndexByte(name, '/')
-	if slash < 0 {
+	service, m, ok := strings.CutLast(strings.TrimPrefix(path, "/"), "/")
+	if !ok {
 		return status.Newf(codes.Unimplemented, "malformed method name: %q", path)
 	}
-	service, m := name[:slash], name[slash+1:]
 	if s.services[service] {
 		return status.Newf(codes.Unimplemented, "unknown method %v for service %v", m, service)
 	}

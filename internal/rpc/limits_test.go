@@ -362,8 +362,8 @@ func (p *rawPeer) alive0(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	fields := map[string]bool{}
-	for i := range reflect.TypeFor[Limits]().NumField() {
-		name := reflect.TypeFor[Limits]().Field(i).Name
+	for field := range reflect.TypeFor[Limits]().Fields() {
+		name := field.Name
 		fields[name] = true
 		attack := attacks[name]
 		if attack == nil {

@@ -51,8 +51,7 @@ func (c *Conn) readFrames() error {
 		if err == nil {
 			continue
 		}
-		var se http2.StreamError
-		if errors.As(err, &se) {
+		if se, ok := errors.AsType[http2.StreamError](err); ok {
 			if err = c.streamError(se.StreamID, se.Code); err == nil {
 				continue
 			}

@@ -222,7 +222,7 @@ func noGoroutines(t testing.TB) {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); <-time.After(5 * time.Millisecond) {
 		buf := make([]byte, 1<<20)
 		left = ""
-		for _, g := range strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
+		for g := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
 			if strings.Contains(g, "rpc.(*Conn).") || strings.Contains(g, "rpc.(*Server).") || strings.Contains(g, "rpc.(*webServer).") {
 				left += g + "\n\n"
 			}

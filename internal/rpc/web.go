@@ -80,8 +80,8 @@ func (s *Server) handshake(nc net.Conn, br *bufio.Reader) (protocol, *tls.Connec
 func sniffH1(br *bufio.Reader) (protocol, error) {
 	for {
 		b, _ := br.Peek(br.Buffered())
-		if i := bytes.IndexByte(b, '\n'); i >= 0 {
-			if bytes.Contains(b[:i], []byte(" HTTP/1.")) {
+		if line, _, ok := bytes.Cut(b, []byte{'\n'}); ok {
+			if bytes.Contains(line, []byte(" HTTP/1.")) {
 				return protoH1, nil
 			}
 			return protoNone, nil

@@ -42,7 +42,7 @@ func newPartlyCached(t *testing.T, cached int, sizes ...int) (*Reader, []Record,
 	require.NoError(t, log.Flush())
 	p := &log.mu.now.parts[0]
 	end, _ := p.block(records[cached].Revision)
-	f := &partlyCached{meter: meter{File: p.reads}, cached: end}
+	f := &partlyCached{File: p.reads, cached: end}
 	p.reads = f
 	r := log.NewReader()
 	t.Cleanup(func() { require.NoError(t, r.Close()) })

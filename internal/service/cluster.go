@@ -162,7 +162,7 @@ func (s *Service) proposeChange(c *rpc.Call, change *raftpb.ConfChange, err erro
 
 func (s *Service) offerChange(change *raftpb.ConfChange, allowed func() error, caller interface{ Done(any, error) }) error {
 	id := s.proposer.NewID()
-	change.Id = proto.Uint64(id)
+	change.Id = new(id)
 	data, err := proto.Marshal(change)
 	if err != nil {
 		return err

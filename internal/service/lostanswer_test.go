@@ -118,7 +118,7 @@ func newForgetfulOn(t *testing.T, fs vfs.FS, prepare func(*Config)) *forgetful {
 		users.Tokens.Close()
 		require.NoError(t, st.Close())
 	})
-	f.send(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Commit: proto.Uint64(f.mu.last)})
+	f.send(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Commit: new(f.mu.last)})
 	f.append(&raftpb.Entry{}) // a follower proposes no change before it has an entry of the leader's term
 	require.Eventually(t, func() bool { s := f.replica.Status(); return s.Agrees && s.Applied == f.mu.last }, time.Minute, 100*time.Microsecond)
 	return f
@@ -143,7 +143,7 @@ func (f *forgetful) receive(messages []*raftpb.Message) {
 			f.mu.Lock()
 			last := f.mu.last
 			f.mu.Unlock()
-			f.send(&raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), Index: proto.Uint64(last), Entries: m.GetEntries()})
+			f.send(&raftpb.Message{Type: raftpb.MsgReadIndexResp.Enum(), Index: new(last), Entries: m.GetEntries()})
 		case raftpb.MsgProp:
 			if f.stalled.Load() {
 				f.dropped.Add(int64(len(m.GetEntries())))
@@ -189,9 +189,9 @@ func (f *forgetful) log(change *raftpb.ConfChange) {
 func (f *forgetful) append(e *raftpb.Entry) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	e.Term, e.Index = proto.Uint64(2), proto.Uint64(f.mu.last+1)
+	e.Term, e.Index = proto.Uint64(2), new(f.mu.last+1)
 	f.send(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), Index: proto.Uint64(f.mu.last), LogTerm: proto.Uint64(f.mu.term), Commit: e.Index, Entries: []*raftpb.Entry{e},
+		Type: raftpb.MsgApp.Enum(), Index: new(f.mu.last), LogTerm: new(f.mu.term), Commit: e.Index, Entries: []*raftpb.Entry{e},
 	})
 	f.mu.term, f.mu.last = 2, e.GetIndex()
 }

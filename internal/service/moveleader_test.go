@@ -16,7 +16,7 @@ import (
 func TestMoveLeader_EndsWithTheRequestTimeout(t *testing.T) {
 	f := follow(t)
 	deliver := func(m *raftpb.Message, term uint64) {
-		m.From, m.To, m.Term = proto.Uint64(2), proto.Uint64(1), proto.Uint64(term)
+		m.From, m.To, m.Term = proto.Uint64(2), proto.Uint64(1), new(term)
 		require.NoError(t, f.replica.Deliver(m))
 	}
 	require.Eventually(t, func() bool {

@@ -67,7 +67,7 @@ func (s *Service) promoteAnywhere(ctx context.Context, id uint64, caller access.
 			forward := func(ctx context.Context) error { return s.c.Peers.Promote(ctx, leader.PeerURLs, id, authorization) }
 			if err := s.proposer.WhileLeads(ctx, leader.ID, forward); err == nil {
 				return s.proposer.Barrier(ctx)
-			} else if known := (*errs.Error)(nil); errors.As(err, &known) {
+			} else if _, ok := errors.AsType[*errs.Error](err); ok {
 				return err // the leader has refused it
 			}
 		}
@@ -225,7 +225,7 @@ func (p *promotions) count(err error) {
 
 // reason returns one of a small set of texts, fit for the label of a metric.
 func reason(err error) string {
-	if known := (*errs.Error)(nil); errors.As(err, &known) {
+	if known, ok := errors.AsType[*errs.Error](err); ok {
 		return known.Error()
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {

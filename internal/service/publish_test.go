@@ -63,7 +63,7 @@ func TestAnnounce_WhileCatchingUp(t *testing.T) {
 	app := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(2), LogTerm: proto.Uint64(0), Index: proto.Uint64(0), Commit: proto.Uint64(6002)}
 	app.Entries = slices.Clone(d.Recovered.Entries[:2]) // they show the member that the leader has its log
 	for i := range 6000 {
-		app.Entries = append(app.Entries, &raftpb.Entry{Term: proto.Uint64(2), Index: proto.Uint64(uint64(i) + 3)})
+		app.Entries = append(app.Entries, &raftpb.Entry{Term: proto.Uint64(2), Index: new(uint64(i) + 3)})
 	}
 	require.NoError(t, r.Deliver(app))
 	require.Eventually(t, func() bool { return r.Status().Commit == 6002 && r.Status().Leader == 2 }, time.Minute, time.Millisecond)

@@ -170,6 +170,6 @@ func follow(t *testing.T) *follower {
 func (f *follower) heartbeat(from, term uint64) {
 	f.t.Helper()
 	f.replica.Tick() // it leads later than another member before
-	require.NoError(f.t, f.replica.Deliver(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(from), To: proto.Uint64(1), Term: proto.Uint64(term)}))
+	require.NoError(f.t, f.replica.Deliver(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(from), To: proto.Uint64(1), Term: new(term)}))
 	require.Eventually(f.t, func() bool { return f.replica.Status().Leader == from }, time.Minute, 100*time.Microsecond)
 }

@@ -52,10 +52,10 @@ func (s *State) ForceNewCluster() (gone []member.Member, err error) {
 			return nil, err
 		}
 		entries[i] = &raftpb.Entry{
-			Type: raftpb.EntryConfChange.Enum(), Term: proto.Uint64(term), Index: proto.Uint64(commit + uint64(i) + 1), Data: data,
+			Type: raftpb.EntryConfChange.Enum(), Term: new(term), Index: new(commit + uint64(i) + 1), Data: data,
 		}
 	}
-	hard := &raftpb.HardState{Term: proto.Uint64(term), Vote: r.HardState.Vote, Commit: proto.Uint64(commit + uint64(len(entries)))}
+	hard := &raftpb.HardState{Term: new(term), Vote: r.HardState.Vote, Commit: new(commit + uint64(len(entries)))}
 	if err := s.Data.Log.Append(wal.Batch{Entries: entries, HardState: hard}); err != nil {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ func transfer(t *testing.T, sender, receiver *State) *raftpb.SnapshotMetadata {
 	sent, err := sender.Open(at)
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(receiver.Receive(at, sent), sent.Close()))
-	begun := wal.Batch{Installing: &wal.Installing{Position: wal.Position{Index: at.GetIndex(), Term: at.GetTerm()}}}
+	begun := wal.Batch{Installing: &wal.Installing{Index: at.GetIndex(), Term: at.GetTerm()}}
 	require.NoError(t, errors.Join(receiver.Data.Log.Append(begun), receiver.Data.Log.Sync()))
 	return at
 }

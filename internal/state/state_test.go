@@ -28,7 +28,7 @@ func TestApply_LimitsTheCopiedValuesOfABatch(t *testing.T) {
 		}
 		data, err := (&etcdserverpb.InternalRaftRequest{Header: &etcdserverpb.RequestHeader{ID: id}, Put: put}).MarshalVT()
 		require.NoError(t, err)
-		entries, want = append(entries, &raftpb.Entry{Index: proto.Uint64(id), Term: proto.Uint64(1), Data: data}), append(want, id)
+		entries, want = append(entries, &raftpb.Entry{Index: new(id), Term: proto.Uint64(1), Data: data}), append(want, id)
 	}
 	_, _, err := s.Apply(entries, func(uint64) bool { return true }, func(id uint64, _ any, err error) {
 		require.NoError(t, err)
@@ -50,7 +50,7 @@ func TestApply_LimitsTheDeletedKeysOfABatch(t *testing.T) {
 		for i := range byte(20) {
 			data, err := request(i).MarshalVT()
 			require.NoError(t, err)
-			entries = append(entries, &raftpb.Entry{Index: proto.Uint64(s.View().Applied + 1 + uint64(i)), Term: proto.Uint64(1), Data: data})
+			entries = append(entries, &raftpb.Entry{Index: new(s.View().Applied + 1 + uint64(i)), Term: proto.Uint64(1), Data: data})
 		}
 		s.options.Applied = func(entries []*raftpb.Entry) { batches = append(batches, len(entries)) }
 		_, _, err := s.Apply(entries, func(uint64) bool { return false }, nil)

@@ -201,7 +201,7 @@ func installed(t *testing.T, requests ...*pb.InternalRaftRequest) *State {
 		r.Header = &pb.RequestHeader{ID: 1}
 		data, err := r.MarshalVT()
 		require.NoError(t, err)
-		entry := &raftpb.Entry{Index: proto.Uint64(at.GetIndex() + 1 + uint64(i)), Term: at.Term, Data: data}
+		entry := &raftpb.Entry{Index: new(at.GetIndex() + 1 + uint64(i)), Term: at.Term, Data: data}
 		_, _, err = s.Apply([]*raftpb.Entry{entry}, func(uint64) bool { return true }, func(_ uint64, _ any, err error) { require.NoError(t, err) })
 		require.NoError(t, err)
 	}

@@ -162,8 +162,7 @@ func (r *reader) unlessFailed(read func() error) (ended bool, err error) {
 // cause returns the reason for a failed read. If the store is dead, it returns the store's fatal error, which names any damaged file.
 // Damage in a segment marks the store as dead.
 func (r *reader) cause(err error) error {
-	var damage *segment.DamageError
-	if errors.As(err, &damage) {
+	if damage, ok := errors.AsType[*segment.DamageError](err); ok {
 		r.damage(damage)
 	}
 	if dead := r.alive(); err != nil && dead != nil {
@@ -275,7 +274,7 @@ type Records struct {
 // Records returns a cursor over the records from ≤ revision < to in the order of their revisions. If to is zero, there is no upper bound.
 func (r *reader) Records(from, to Revision) *Records {
 	if err := r.enter(); err != nil {
-		return &Records{Cursor: Cursor{err: err}}
+		return &Records{err: err}
 	}
 	defer r.leave() // by then the cursor holds its own reference to the engine, or has failed
 	old, err := r.oldRecords()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -311,9 +312,7 @@ func TestCrash(t *testing.T) {
 		floor := 0
 		for i := 1; i <= 60; i++ {
 			now := map[int64]string{}
-			for k, v := range content[len(content)-1] {
-				now[k] = v
-			}
+			maps.Copy(now, content[len(content)-1])
 			b := s.NewBatch()
 			for j := range int64(rng.IntN(4)) {
 				main := int64(len(content))*10 + j

@@ -21,7 +21,7 @@ func TestConfiguration_FollowsSnapshotAndChanges(t *testing.T) {
 		require.NoError(t, err)
 		data, err := proto.Marshal(c)
 		require.NoError(t, err)
-		l.changes = append(l.changes, &raftpb.Entry{Index: proto.Uint64(11 + uint64(len(l.changes))), Data: data})
+		l.changes = append(l.changes, &raftpb.Entry{Index: new(11 + uint64(len(l.changes))), Data: data})
 	}
 	log(member.Promote(5))
 	log(member.Remove(2), nil)

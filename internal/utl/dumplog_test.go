@@ -39,7 +39,7 @@ func stopped(t *testing.T, dir, log string) []*raftpb.Entry {
 		{Authenticate: &etcdserverpb.InternalAuthenticateRequest{Name: "alice", Password: secret, SimpleToken: secret}},
 		nil,
 	} {
-		e := &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: proto.Uint64(2), Index: proto.Uint64(uint64(len(entries) + 1))}
+		e := &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: proto.Uint64(2), Index: new(uint64(len(entries) + 1))}
 		if r != nil {
 			r.Header = header
 			e.Data, err = r.MarshalVT()

@@ -55,7 +55,7 @@ func Main(args []string, stdout, stderr io.Writer) int {
 		return 0
 	}
 	status, hint := exitError, "Run 'etcdutl --help' for usage.\n"
-	if f := (*failure)(nil); errors.As(err, &f) {
+	if f, ok := errors.AsType[*failure](err); ok {
 		status, hint = f.status, ""
 	}
 	fmt.Fprintf(stderr, "Error: %s\n%s", err, hint)

@@ -143,7 +143,7 @@ func decodeEntry(body []byte) (entryRecord, error) {
 		return entryRecord{}, fmt.Errorf("an entry of %d bytes", len(body))
 	}
 	le := binary.LittleEndian
-	return entryRecord{kind: raftpb.EntryType(body[0]), Position: Position{Term: le.Uint64(body[1:]), Index: le.Uint64(body[9:])}, data: body[entryPrefix:]}, nil
+	return entryRecord{kind: raftpb.EntryType(body[0]), Term: le.Uint64(body[1:]), Index: le.Uint64(body[9:]), data: body[entryPrefix:]}, nil
 }
 
 // entrySlot has an entry and the targets of its pointer fields in one allocation, because
@@ -169,7 +169,7 @@ func decodeInstalling(body []byte) (*Installing, error) {
 		return nil, fmt.Errorf("an Installing record of %d bytes", len(body))
 	}
 	le := binary.LittleEndian
-	in := &Installing{Position: Position{Index: le.Uint64(body), Term: le.Uint64(body[8:])}, ConfState: &raftpb.ConfState{}}
+	in := &Installing{Index: le.Uint64(body), Term: le.Uint64(body[8:]), ConfState: &raftpb.ConfState{}}
 	body = body[16:]
 	for _, ids := range []*[]uint64{&in.ConfState.Voters, &in.ConfState.Learners, &in.ConfState.VotersOutgoing, &in.ConfState.LearnersNext} {
 		if len(body) < 4 || int64(le.Uint32(body)) > int64(len(body)-4)/8 {

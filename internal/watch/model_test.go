@@ -217,7 +217,7 @@ func runModel(t testing.TB, sc scenario, seed uint64) {
 		clients = append(clients, c)
 	}
 	create := func(c *client) {
-		w := &watched{Request: Request{Key: []byte(key()), Prev: dice.IntN(2) == 0, Notify: dice.IntN(3) == 0, Fragment: dice.IntN(2) == 0}}
+		w := &watched{Key: []byte(key()), Prev: dice.IntN(2) == 0, Notify: dice.IntN(3) == 0, Fragment: dice.IntN(2) == 0}
 		switch dice.IntN(6) {
 		case 0, 1:
 			w.End = []byte(key())
@@ -284,7 +284,7 @@ func runModel(t testing.TB, sc scenario, seed uint64) {
 			open()
 		case n < 92:
 			c := clients[dice.IntN(len(clients))]
-			for id := int64(0); id < 2000; id++ {
+			for id := range int64(2000) {
 				if w := c.watchers[id]; w != nil && !w.leaving {
 					w.leaving = true
 					c.stream.Cancel(id)

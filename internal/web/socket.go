@@ -109,7 +109,7 @@ func goodbye(conn *websocket.Conn, under net.Conn, cancel context.CancelFunc) {
 func bearerToken(r *http.Request) string {
 	var offered []string
 	for _, line := range r.Header.Values("Sec-WebSocket-Protocol") {
-		for _, one := range strings.Split(line, ",") {
+		for one := range strings.SplitSeq(line, ",") {
 			offered = append(offered, strings.TrimSpace(one))
 		}
 	}

@@ -3,6 +3,7 @@ package web
 import (
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"runtime"
@@ -17,9 +18,7 @@ func serveVariables(w http.ResponseWriter, more map[string]any) {
 	var memory runtime.MemStats
 	processors.ReadMemStats(&memory)
 	all := map[string]any{"cmdline": withoutSecrets(os.Args), "memstats": &memory}
-	for name, value := range more {
-		all[name] = value
-	}
+	maps.Copy(all, more)
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	_ = json.NewEncoder(w).Encode(all) // an error means that the client is gone
 }

@@ -89,8 +89,7 @@ type program struct{ file, name string }
 func (p program) output(args ...string) (string, error) {
 	out, err := exec.Command(p.file, args...).Output()
 	if err != nil {
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			err = fmt.Errorf("%w: %s", err, exit.Stderr)
 		}
 		return "", fmt.Errorf("%s %s: %w", p.name, strings.Join(args, " "), err)

@@ -1,6 +1,7 @@
 package packages
 
 import (
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,9 +22,7 @@ func script(t *testing.T, name, folder string, replaced map[string]string, args 
 	for _, program := range []string{"adduser", "deb-systemd-helper", "deb-systemd-invoke", "dpkg-maintscript-helper", "install", "systemctl", "update-rc.d"} {
 		programs[program] = `echo ` + program + ` "$@"`
 	}
-	for program, commands := range replaced {
-		programs[program] = commands
-	}
+	maps.Copy(programs, replaced)
 	for program, commands := range programs {
 		require.NoError(t, os.WriteFile(filepath.Join(bin, program), []byte("#!/bin/sh\n"+commands+"\n"), 0o755))
 	}

@@ -98,7 +98,7 @@ func (c *Cluster) testimony(op *operation) (testimony, bool) {
 		return testimony{}, false
 	}
 	op.returned = math.MaxInt64
-	return testimony{answer: answer{revision: e.revision}}, true
+	return testimony{revision: e.revision}, true
 }
 
 // testimony is a complete answer, or only its revision.

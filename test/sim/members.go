@@ -45,7 +45,7 @@ func (c *Cluster) administer() {
 		return
 	}
 	c.nextID++
-	change.Id = proto.Uint64(c.nextID)
+	change.Id = new(c.nextID)
 	data, err := proto.Marshal(change)
 	if err != nil {
 		c.fail(err)

@@ -14,7 +14,7 @@ import (
 func (s *site) removeAbove(t *testing.T, id uint64, least int, caller *count) {
 	t.Helper()
 	change := member.Remove(id)
-	change.Id = proto.Uint64(50 + id)
+	change.Id = new(50 + id)
 	data, err := proto.Marshal(change)
 	require.NoError(t, err)
 	require.NoError(t, s.core.ProposeChange(change.GetId(), data, func() error {

@@ -22,7 +22,7 @@ func TestSnapshot_UnneededOneIsDeleted(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, third.m.Receive(meta, body))
 	require.NoError(t, body.Close())
-	require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: ptr(uint64(1)), To: ptr(uint64(3)), Term: ptr(leader.core.Status().Term),
+	require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(3)), Term: new(leader.core.Status().Term),
 		Snapshot: &raftpb.Snapshot{Metadata: meta}}))
 	for range 3000 { // five minutes
 		c.tick()

@@ -54,7 +54,7 @@ func TestLog_IsKeptForTheReceiverOfASnapshot(t *testing.T) {
 	for i := range 25 {
 		leader.core.Tick()
 		require.NoError(t, leader.core.Turn())
-		require.NoError(t, leader.core.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: ptr(uint64(3)), To: ptr(uint64(1)), Term: ptr(leader.core.Status().Term)}))
+		require.NoError(t, leader.core.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(uint64(3)), To: new(uint64(1)), Term: new(leader.core.Status().Term)}))
 		c.settle()
 		require.NotZero(t, leader.node.Pinned(), "after %d ticks, although the third member has answered each one and still installs the snapshot", i+1)
 	}
@@ -82,5 +82,3 @@ func TestLog_IsKeptForASlowFollower(t *testing.T) {
 		require.LessOrEqual(t, leader.node.First(), match()+1, "the third member has entry %d and answers; %d bytes of log are kept", match(), leader.node.LogBytes())
 	}
 }
-
-func ptr[T any](v T) *T { return &v }

@@ -21,7 +21,7 @@ func TestSnapshot_AnotherOneDuringTheInstall(t *testing.T) {
 	require.NoError(t, err)
 	// As the transport does: receive, then deliver.
 	if err := third.m.Receive(meta, body); err == nil {
-		require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: ptr(uint64(1)), To: ptr(uint64(3)), Term: ptr(leader.core.Status().Term),
+		require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(3)), Term: new(leader.core.Status().Term),
 			Snapshot: &raftpb.Snapshot{Metadata: meta}}))
 	}
 	require.NoError(t, body.Close())

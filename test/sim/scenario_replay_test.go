@@ -37,7 +37,7 @@ func restartAfterPut(t *testing.T, ticks int) *restarted {
 }
 
 func (r *restarted) heartbeat(commit uint64) {
-	require.NoError(r.t, r.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: ptr(uint64(1)), To: ptr(uint64(3)), Term: &r.before.Term, Commit: &commit}))
+	require.NoError(r.t, r.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(3)), Term: &r.before.Term, Commit: &commit}))
 	require.NoError(r.t, r.Turn())
 	require.True(r.t, r.Status().Agrees)
 }

@@ -27,7 +27,7 @@ func TestLog_LongUncommittedTailIsReplaced(t *testing.T) {
 	for range 500 {
 		batch := make([]*raftpb.Entry, 2200)
 		for i := range batch {
-			batch[i] = &raftpb.Entry{Term: proto.Uint64(2), Index: proto.Uint64(index + 1 + uint64(i)), Data: data}
+			batch[i] = &raftpb.Entry{Term: proto.Uint64(2), Index: new(index + 1 + uint64(i)), Data: data}
 		}
 		prevTerm := uint64(2)
 		if index == 3 {

@@ -50,7 +50,7 @@ func TestProposeInTerm_DropsProposalsOfAnotherTerm(t *testing.T) {
 	require.NoError(t, old.core.Propose(103, putData(103, "asked", 1), &asked))
 	c.lose = nil
 	now := next.core.Status()
-	require.NoError(t, old.core.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &next.id, To: &old.id, Term: &now.Term, Commit: ptr(uint64(0))}))
+	require.NoError(t, old.core.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &next.id, To: &old.id, Term: &now.Term, Commit: new(uint64(0))}))
 	for range 5 {
 		c.tick()
 	}
@@ -79,7 +79,7 @@ func TestProposeInTerm_DropsHeldProposalsWithTheirTerm(t *testing.T) {
 	c.settle()
 	require.Zero(t, decided.n+asked.n, "proposals wait while leadership is handed over")
 	c.lose = nil
-	require.NoError(t, c.all[2].core.Receive(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: ptr(uint64(1)), To: ptr(uint64(2)), Term: &term}))
+	require.NoError(t, c.all[2].core.Receive(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: &term}))
 	for range 5 {
 		c.tick()
 	}

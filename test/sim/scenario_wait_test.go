@@ -15,12 +15,12 @@ func TestSnapshot_InstallWaitsForTheStages(t *testing.T) {
 	third := c.all[3]
 	third.s.inPlace = false
 	app := func(index, commit uint64) {
-		require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: ptr(uint64(2)), To: ptr(uint64(3)), Term: ptr(uint64(2)),
-			Index: ptr(index - 1), LogTerm: ptr(min(index-3, 2)), Commit: &commit, Entries: []*raftpb.Entry{{Term: ptr(uint64(2)), Index: &index}}}))
+		require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(3)), Term: new(uint64(2)),
+			Index: new(index - 1), LogTerm: new(min(index-3, 2)), Commit: &commit, Entries: []*raftpb.Entry{{Term: new(uint64(2)), Index: &index}}}))
 		require.NoError(t, third.core.Turn())
 	}
 	// The leader has all that the third has committed.
-	require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: ptr(uint64(2)), To: ptr(uint64(3)), Term: ptr(uint64(2)), Commit: ptr(uint64(3))}))
+	require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(3)), Term: new(uint64(2)), Commit: new(uint64(3))}))
 	app(4, 4)
 	third.core.WriteLog(third.s.appends)
 	third.s.appends = nil
@@ -29,8 +29,8 @@ func TestSnapshot_InstallWaitsForTheStages(t *testing.T) {
 	app(5, 4)
 	require.NotEmpty(t, third.s.appends)
 
-	require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: ptr(uint64(2)), To: ptr(uint64(3)), Term: ptr(uint64(2)),
-		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: ptr(uint64(10)), Term: ptr(uint64(2)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}}}))
+	require.NoError(t, third.core.Receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(2)), To: new(uint64(3)), Term: new(uint64(2)),
+		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(10)), Term: new(uint64(2)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}}}))
 	require.NoError(t, third.core.Turn())
 	require.Empty(t, third.s.install, "an append and an apply are under way")
 	third.core.WriteLog(third.s.appends)

@@ -47,12 +47,12 @@ type UpdateWithOpts struct {
 
 // NewAddUpdateOpts returns an update that adds an endpoint.
 func NewAddUpdateOpts(key string, endpoint Endpoint, opts ...client.OpOption) *UpdateWithOpts {
-	return &UpdateWithOpts{Update: Update{Op: Add, Key: key, Endpoint: endpoint}, Opts: opts}
+	return &UpdateWithOpts{Op: Add, Key: key, Endpoint: endpoint, Opts: opts}
 }
 
 // NewDeleteUpdateOpts returns an update that deletes an endpoint.
 func NewDeleteUpdateOpts(key string, opts ...client.OpOption) *UpdateWithOpts {
-	return &UpdateWithOpts{Update: Update{Op: Delete, Key: key}, Opts: opts}
+	return &UpdateWithOpts{Op: Delete, Key: key, Opts: opts}
 }
 
 // WatchChannel delivers changes of endpoints, in order.

@@ -254,8 +254,7 @@ func TestKeeper_LimitsAFloodOfFewClients(t *testing.T) {
 					}
 				})
 			}
-			time.Sleep(10 * takes)
-			synctest.Wait()
+			synctest.Sleep(10 * takes)
 			_, running := held(s.Keeper)
 			require.Equal(t, 2, running, "patience %v", patience)
 		})
@@ -393,7 +392,7 @@ func TestQueue_Displaced(t *testing.T) {
 	} {
 		var q queue
 		came := map[string][]*waiter{}
-		for _, at := range strings.Fields(tc.waiting) {
+		for at := range strings.FieldsSeq(tc.waiting) {
 			user, from, _ := strings.Cut(at, "@")
 			came[at] = append(came[at], q.push(user, from))
 		}

@@ -216,8 +216,7 @@ func (c *Config) loadKeySet(files reading) (keys []key, ignored []string, err er
 // failure returns a function that adds the names of option and file to an error.
 func (c *Config) failure(option, path string) func(error) error {
 	return func(err error) error {
-		var at *os.PathError
-		if errors.As(err, &at) {
+		if at, ok := errors.AsType[*os.PathError](err); ok {
 			err = at.Err
 		}
 		return fmt.Errorf("%s %s: %w", c.option(option), path, err)

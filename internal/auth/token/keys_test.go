@@ -13,6 +13,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
+	"maps"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -140,9 +141,7 @@ func keyFiles(t testing.TB, k crypto.Signer) (private, public string) {
 func forge(t testing.TB, method jwt.SigningMethod, k any, header, claims map[string]any) string {
 	t.Helper()
 	all := map[string]any{"alg": method.Alg(), "typ": "JWT"}
-	for name, v := range header {
-		all[name] = v
-	}
+	maps.Copy(all, header)
 	return forgeRaw(t, method, k, must(json.Marshal(all)), must(json.Marshal(claims)))
 }
 
@@ -176,9 +175,7 @@ func jwkOf(k crypto.PublicKey, more claimed) claimed {
 	case ed25519.PublicKey:
 		j = claimed{"kty": "OKP", "crv": "Ed25519", "x": b64(k)}
 	}
-	for name, v := range more {
-		j[name] = v
-	}
+	maps.Copy(j, more)
 	return j
 }
 

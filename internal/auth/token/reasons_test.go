@@ -2,6 +2,7 @@ package token
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -19,9 +20,7 @@ func TestRefusedTokens_HaveAReasonInTheLog(t *testing.T) {
 	p, c, logs := start(t, "jwt,sign-method=EdDSA,issuer=us,audience=we,priv-key="+private)
 	forged := func(key any, more claimed) string {
 		claims := claimed{"username": "alice", "exp": 1_800_000_060, "iss": "us", "aud": "we"}
-		for name, v := range more {
-			claims[name] = v
-		}
+		maps.Copy(claims, more)
 		return forge(t, jwt.SigningMethodEdDSA, key, claimed{"kid": "a key"}, claims)
 	}
 	logs.TakeAll()

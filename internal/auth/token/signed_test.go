@@ -12,6 +12,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"math/big"
 	"path/filepath"
@@ -140,9 +141,7 @@ func TestForeignTokens(t *testing.T) {
 	exp := float64(1_800_000_060)
 	foreign := func(more claimed) string {
 		claims := claimed{"username": "alice", "exp": exp}
-		for name, v := range more {
-			claims[name] = v
-		}
+		maps.Copy(claims, more)
 		return forge(t, jwt.SigningMethodRS256, k, nil, claims)
 	}
 	strictly, c, _ := start(t, "jwt,sign-method=RS256,pub-key="+public)
@@ -212,9 +211,7 @@ func TestHostileTokens(t *testing.T) {
 	good := claimed{"username": "alice", "exp": 1_800_000_060, "iss": "us", "aud": []string{"they", "we"}}
 	with := func(name string, v any) claimed {
 		c := claimed{}
-		for n, v := range good {
-			c[n] = v
-		}
+		maps.Copy(c, good)
 		if c[name] = v; v == nil {
 			delete(c, name)
 		}

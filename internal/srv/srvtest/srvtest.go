@@ -59,7 +59,7 @@ func serve(conn net.PacketConn, records map[string][]net.SRV) {
 			continue
 		}
 		reply := dnsmessage.Message{
-			Header:    dnsmessage.Header{ID: m.ID, Response: true, Authoritative: true},
+			ID: m.ID, Response: true, Authoritative: true,
 			Questions: m.Questions,
 			Answers:   answers(m.Questions[0], records),
 		}

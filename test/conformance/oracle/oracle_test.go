@@ -32,8 +32,7 @@ func TestOracle(t *testing.T) {
 	}
 	t.Logf("OPS=%d SEED=%d RESTARTS=%d", c.Operations, c.Seed, c.Restarts)
 	report, err := Walk(c)
-	var m *Mismatch
-	if errors.As(err, &m) {
+	if m, ok := errors.AsType[*Mismatch](err); ok {
 		t.Fatalf("the answers differ at %v\nreplay: %s%s", m, command(c, m), shortened(c, m, setting(t, "SHRINK", 1) != 0))
 	}
 	require.NoError(t, err)

@@ -58,8 +58,7 @@ func replay(c Config, ops []Operation) *Mismatch {
 	defer p.close()
 	for _, op := range ops {
 		_, _, err := p.step(op)
-		var m *Mismatch
-		if errors.As(err, &m) {
+		if m, ok := errors.AsType[*Mismatch](err); ok {
 			return m
 		}
 	}

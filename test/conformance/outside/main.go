@@ -131,8 +131,7 @@ func answer(c *clientv3.Client, r *outside.Request) *outside.Reply {
 
 // statusOf returns the status for an error of the official client.
 func statusOf(err error) (code int, text string) {
-	var known rpctypes.EtcdError
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		return int(known.Code()), known.Error()
 	}
 	if s, ok := status.FromError(err); ok {
