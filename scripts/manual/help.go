@@ -13,6 +13,9 @@ type block struct {
 	text string
 }
 
+// isHelpFlag reports whether the block explains --help.
+func (b block) isHelpFlag() bool { return strings.TrimSuffix(b.term, "[=true|false]") == "-h, --help" }
+
 type kind int
 
 const (

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 )
 
@@ -57,6 +58,15 @@ ask for the parts
 \fB\-\-name 'default'\fR
 the name of the member
 `, w.String())
+}
+
+// The library of the flags decides how a help text shows --help.
+func TestFormat_OmitsTheHelpFlag(t *testing.T) {
+	flags := pflag.NewFlagSet("txn", pflag.ContinueOnError)
+	flags.BoolP("help", "h", false, "help for txn")
+	var w strings.Builder
+	format(&w, ".PP", parse("Options:\n"+flags.FlagUsages()))
+	require.Empty(t, w.String())
 }
 
 func TestCompletion_HasAllFlags(t *testing.T) {

@@ -134,7 +134,7 @@ func format(w *strings.Builder, level string, blocks []block) {
 			}
 			fmt.Fprintln(w, escape(b.text))
 		case item:
-			if b.term != "-h, --help" {
+			if !b.isHelpFlag() {
 				fmt.Fprintf(w, ".TP\n\\fB%s\\fR\n%s\n", escape(b.term), escape(b.text))
 			}
 		case verbatim:
@@ -156,7 +156,7 @@ func emptySection(blocks []block) bool {
 		if b.kind == heading || b.kind == paragraph && pointer.MatchString(b.text) {
 			return true
 		}
-		if b.term != "-h, --help" {
+		if !b.isHelpFlag() {
 			return false
 		}
 	}
