@@ -1,13 +1,13 @@
 // Starts members of bin/etcd on ports of 127.0.0.1, and calls their JSON gateway.
 
 import { spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempDisposableSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { setTimeout as sleep } from 'node:timers/promises';
 
-const program = fileURLToPath(new URL('../../bin/etcd', import.meta.url));
+const program = join(import.meta.dirname, '../../bin/etcd');
 
 /** The blocks of ports that tests share, as in test/member/port.go. A process owns a block while it listens on the first port. */
 const lowestPort = 10_000;
@@ -50,10 +50,10 @@ export class Member {
   /** Starts the members of a new cluster, and resolves when all of them serve clients. */
   static async cluster(size) {
     const members = [];
-    for (let i = 0; i < size; i++) members.push(Object.assign(new Member(), { name: `m${i + 1}`, url: `http://127.0.0.1:${await freePort()}`, secure: `https://127.0.0.1:${await freePort()}`, peer: `http://127.0.0.1:${await freePort()}`, dir: mkdtempSync(join(tmpdir(), 'console-')) }));
+    for (let i = 0; i < size; i++) members.push(Object.assign(new Member(), { name: `m${i + 1}`, url: `http://127.0.0.1:${await freePort()}`, secure: `https://127.0.0.1:${await freePort()}`, peer: `http://127.0.0.1:${await freePort()}`, dir: mkdtempDisposableSync(join(tmpdir(), 'console-')) }));
     const cluster = members.map((m) => `${m.name}=${m.peer}`).join(',');
     for (const m of members) {
-      m.flags = ['--name', m.name, '--data-dir', join(m.dir, 'data'), '--unsafe-no-fsync', '--listen-client-urls', `${m.url},${m.secure}`, '--auto-tls', '--advertise-client-urls', m.url,
+      m.flags = ['--name', m.name, '--data-dir', join(m.dir.path, 'data'), '--unsafe-no-fsync', '--listen-client-urls', `${m.url},${m.secure}`, '--auto-tls', '--advertise-client-urls', m.url,
         '--heartbeat-interval', '200', '--election-timeout', '2000', '--listen-peer-urls', m.peer, '--initial-advertise-peer-urls', m.peer, '--initial-cluster', cluster, '--log-level', 'error'];
       m.run();
     }
@@ -71,7 +71,7 @@ export class Member {
   async ready() {
     for (const until = Date.now() + patience; Date.now() < until; ) {
       if (await fetch(`${this.url}/health`).then((r) => r.ok, () => false)) return;
-      await new Promise((resolve) => setTimeout(resolve, 50));
+      await sleep(50);
     }
     throw new Error(`${this.name} is not healthy after ${patience / 1000} seconds`);
   }
@@ -84,7 +84,7 @@ export class Member {
 
   async stop() {
     await this.kill();
-    rmSync(this.dir, { recursive: true, force: true });
+    this.dir.remove();
   }
 
   async call(path, request = {}, token) {
