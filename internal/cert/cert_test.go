@@ -1,8 +1,10 @@
 package cert
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
+	"crypto/mldsa"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -28,14 +30,21 @@ type authority struct {
 	t    testing.TB
 	dir  string
 	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
+	key  crypto.Signer
 	next int64
+
+	newKey func() (crypto.Signer, error)
 }
 
 func newAuthority(t testing.TB, name string) *authority {
-	a := &authority{t: t, dir: t.TempDir(), next: 2}
+	return newAuthorityWith(t, name, func() (crypto.Signer, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) })
+}
+
+// newAuthorityWith is like newAuthority. newKey makes the keys of the authority and of its certificates.
+func newAuthorityWith(t testing.TB, name string, newKey func() (crypto.Signer, error)) *authority {
+	a := &authority{t: t, dir: t.TempDir(), next: 2, newKey: newKey}
 	var err error
-	a.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	a.key, err = newKey()
 	require.NoError(t, err)
 	tmpl := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
@@ -62,7 +71,7 @@ func (a *authority) issue(name string) Files {
 
 // issueAs is like issue, but changes the certificate before it is signed.
 func (a *authority) issueAs(name string, change func(*x509.Certificate)) Files {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	key, err := a.newKey()
 	require.NoError(a.t, err)
 	tmpl := &x509.Certificate{
 		SerialNumber: big.NewInt(a.next), Subject: pkix.Name{CommonName: name}, DNSNames: []string{"localhost"},
@@ -74,9 +83,9 @@ func (a *authority) issueAs(name string, change func(*x509.Certificate)) Files {
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, a.cert, key.Public(), a.key)
 	require.NoError(a.t, err)
 	a.write(name+".crt", "CERTIFICATE", der)
-	raw, err := x509.MarshalECPrivateKey(key)
+	raw, err := x509.MarshalPKCS8PrivateKey(key)
 	require.NoError(a.t, err)
-	a.write(name+".key", "EC PRIVATE KEY", raw)
+	a.write(name+".key", "PRIVATE KEY", raw)
 	return Files{Cert: a.path(name + ".crt"), Key: a.path(name + ".key"), CA: a.path("ca")}
 }
 
@@ -149,6 +158,28 @@ func TestMutualTLS(t *testing.T) {
 	require.NoError(t, err)
 	_, err = shake(t, open.Config(), bare.Config())
 	require.NoError(t, err)
+}
+
+func TestMutualTLS_WithMLDSA(t *testing.T) {
+	ca := newAuthorityWith(t, "ca", func() (crypto.Signer, error) { return mldsa.GenerateKey(mldsa.MLDSA65()) })
+	files, good, revoked := ca.issue("server"), ca.issue("good"), ca.issue("revoked")
+	files.CRL = ca.revoke(serialOf(t, revoked))
+	server, err := NewServer(ServerOptions{Files: files, ClientCertAuth: true})
+	require.NoError(t, err)
+	connect := func(f Files, newest uint16) (tls.ConnectionState, error) {
+		client, err := NewClient(ClientOptions{Files: f})
+		require.NoError(t, err)
+		config := client.Config().Clone()
+		config.MaxVersion = newest
+		return shake(t, server.Config(), config)
+	}
+	state, err := connect(good, tls.VersionTLS13)
+	require.NoError(t, err)
+	require.Equal(t, x509.MLDSA, state.PeerCertificates[0].PublicKeyAlgorithm)
+	_, err = connect(revoked, tls.VersionTLS13)
+	require.ErrorContains(t, err, "tls: bad certificate")
+	_, err = connect(good, tls.VersionTLS12)
+	require.ErrorContains(t, err, "remote error: tls: ")
 }
 
 // A replaced key pair or CA is used from the next handshake on. A damaged one is not, and is
