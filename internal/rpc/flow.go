@@ -288,11 +288,12 @@ func (c *Conn) windowLocked(n int64) error {
 
 // inbound has the receive side of the connection. Conn.mu guards it.
 type inbound struct {
-	window  int64 // how much the client may still send
-	credit  int64 // bytes to credit; negative after an early credit
-	partial int64 // bytes of incomplete messages, credited early
-	lent    int64 // the sum of Call.lent
-	grants  grants
+	window     int64 // how much the client may still send
+	credit     int64 // bytes to credit; negative after an early credit
+	partial    int64 // bytes of incomplete messages, credited early
+	lent       int64 // the sum of Call.lent
+	grants     grants
+	converting int64 // the sum of LocalCall.converting
 
 	resets [64]uint32 // the last streams that were reset: late frames for them are not an error
 	nreset int

@@ -41,6 +41,8 @@ type LocalCall struct {
 
 	sent []byte // the request of an inline method, until CloseSend
 	has  bool
+
+	converting int64 // see Converting; the mutex of the request's connection guards it
 }
 
 // errNoServer means that a request was not received by a Server.
@@ -116,10 +118,45 @@ func (a address) Network() string { return "tcp" }
 // String implements net.Addr.
 func (a address) String() string { return string(a) }
 
+// convertingFactor is how many times PartialBytes the requests of one HTTP/2 connection may have before their conversion. They
+// are larger than messages, and no grants make them arrive one after the other.
+const convertingFactor = 4
+
+// Converting counts n more bytes of the HTTP request, which the caller keeps until it has a whole message for Send. If the calls
+// of an HTTP/2 connection keep too many bytes together, it returns the status ResourceExhausted. A single call never does.
+func (l *LocalCall) Converting(n int) error {
+	request := l.c.local.request
+	if request == nil { // HTTP/1.1 has one request on a connection
+		return nil
+	}
+	c := request.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	others, limit := c.mu.in.converting-l.converting, convertingFactor*int64(c.s.limits.PartialBytes)
+	if others > 0 && c.mu.in.converting+int64(n) > limit {
+		c.mu.in.converting, l.converting = others, 0 // at once, so that the other calls can complete
+		return status.Errorf(codes.ResourceExhausted, "the incomplete requests of the connection have more than %d bytes", limit)
+	}
+	c.mu.in.converting += int64(n)
+	l.converting += int64(n)
+	return nil
+}
+
+// converted ends the count of Converting.
+func (l *LocalCall) converted() {
+	if request := l.c.local.request; request != nil {
+		request.conn.mu.Lock()
+		request.conn.mu.in.converting -= l.converting
+		l.converting = 0
+		request.conn.mu.Unlock()
+	}
+}
+
 // Send passes a request message to the method, which takes ownership of it. Send blocks until a
 // stream handler has received the previous message. io.EOF means that the call has ended or
 // that a message was refused; Recv returns the reason.
 func (l *LocalCall) Send(m []byte) error {
+	defer l.converted()
 	c, call := l.c, l.call
 	if limit := c.s.limits.MaxMessage; len(m) > limit {
 		l.FailSend(tooLarge(uint32(len(m)), limit))
@@ -277,6 +314,7 @@ func (l *LocalCall) Cancel() {
 // longer; Server.Close waits for it.
 func (l *LocalCall) Close() {
 	l.stop()
+	l.converted()
 	c, s := l.c, l.c.s
 	c.mu.Lock()
 	c.loseLocked(l.call)

@@ -77,7 +77,7 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer call.Close()
-	source := &source{ReadCloser: r.Body}
+	source := &source{ReadCloser: r.Body, call: call}
 	body := newRequests(m, source, int64(g.maxRequest)*bodySlack)
 	replies := &replies{call: call, method: m, memory: g.memory}
 	defer replies.release()
@@ -112,9 +112,10 @@ func serveStream(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall
 	stream(ctx, w, replies, func() {})
 }
 
-// source is the body of a request. It records when the body has ended.
+// source is the body of a request. It counts the bytes against the limit of the connection, and records when the body has ended.
 type source struct {
 	io.ReadCloser
+	call  *rpc.LocalCall
 	ended atomic.Bool
 }
 
@@ -123,6 +124,9 @@ func (s *source) Read(p []byte) (int, error) {
 	n, err := s.ReadCloser.Read(p)
 	if err != nil {
 		s.ended.Store(true)
+	}
+	if refused := s.call.Converting(n); refused != nil {
+		return 0, refused
 	}
 	return n, err
 }

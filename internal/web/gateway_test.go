@@ -47,7 +47,12 @@ func serve(t *testing.T, methods []rpc.Method) string {
 // serveBehind runs methods behind a handler until the test ends and returns its address.
 func serveBehind(t *testing.T, handler http.Handler, methods []rpc.Method) string {
 	t.Helper()
-	s, err := rpc.NewServer(rpc.Options{Methods: methods, Web: handler})
+	return serveWith(t, rpc.Options{Methods: methods, Web: handler})
+}
+
+func serveWith(t *testing.T, o rpc.Options) string {
+	t.Helper()
+	s, err := rpc.NewServer(o)
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", member.FreeAddress(t))
 	require.NoError(t, err)
