@@ -3,9 +3,11 @@ package server
 import (
 	"context"
 	"flag"
+	"fmt"
 	"io"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,7 +28,12 @@ func TestMain(m *testing.M) {
 			panic(err)
 		}
 	}
-	os.Exit(m.Run())
+	code := m.Run()
+	if leaks := unexpectedLeaks(); code == 0 && len(leaks) > 0 {
+		fmt.Fprintf(os.Stderr, "FAIL: members have left blocked goroutines:\n%s\n", strings.Join(leaks, "\n\n"))
+		code = 1
+	}
+	os.Exit(code)
 }
 
 // unclosableFS has locks that return an error if they are released after ctx has ended.

@@ -130,7 +130,7 @@ func TestProfiles(t *testing.T) {
 		if flags != nil {
 			want = http.StatusOK
 		}
-		for _, page := range []string{"", "heap", "goroutine?debug=1", "cmdline", "symbol", "profile?seconds=1", "trace?seconds=0.1"} {
+		for _, page := range []string{"", "heap", "goroutine?debug=1", "goroutineleak?debug=1", "cmdline", "symbol", "profile?seconds=1", "trace?seconds=0.1"} {
 			for at, want := range map[net.Addr]int{m.ClientAddresses()[0]: want, m.listeners.metrics[0].Addr(): http.StatusNotFound} {
 				res, err := http.Get("http://" + at.String() + "/debug/pprof/" + page)
 				require.NoError(t, err)
