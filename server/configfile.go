@@ -151,6 +151,9 @@ func (f *configFile) key(path string, key, value *yaml.Node) error {
 	}
 	f.seen[path] = key.Line
 	o := origin{place: fmt.Sprintf("%s, line %d: %s", f.path, key.Line, path), inFile: true}
+	if isOnlyAnchorOrTag(value) { // its name may be a password
+		f.warnings = append(f.warnings, o.place+" has no value: text that begins with & or ! needs quotes")
+	}
 	text, err := f.text(row, value)
 	switch {
 	case err != nil:
@@ -228,6 +231,12 @@ func (f *configFile) text(row int, n *yaml.Node) (string, error) {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
+// isOnlyAnchorOrTag reports whether a node has an anchor or a user's tag, but no text.
+func isOnlyAnchorOrTag(n *yaml.Node) bool {
+	empty := n.Kind == yaml.ScalarNode && n.Value == "" && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) == 0
+	return empty && (n.Anchor != "" || !strings.HasPrefix(n.Tag, "!!"))
+}
+
 // explain returns the error for a file that the YAML library rejects. It names an indenting
 // tab or a no-break space if there is one, and else the library's error with its line.
 func explain(data []byte, err error) error {
@@ -245,6 +254,8 @@ func explain(data []byte, err error) error {
 	switch {
 	case !ok:
 		return fmt.Errorf("neither YAML nor JSON: %w", err)
+	case strings.HasPrefix(at.Message, "unknown anchor"): // the name in the message may be a password
+		return fmt.Errorf("line %d: unknown anchor; text that begins with * needs quotes", at.Mark.Line)
 	case at.Mark.Line == 0:
 		return fmt.Errorf("neither YAML nor JSON: %s", at.Message)
 	case at.ContextMark.Line != 0 && at.ContextMark.Line != at.Mark.Line: // such as a quote that is never closed

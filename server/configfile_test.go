@@ -2,6 +2,7 @@ package server
 
 import (
 	"encoding/binary"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -69,7 +70,7 @@ func TestConfigFile_ErrorsNameTheLine(t *testing.T) {
 		"name:\u00a0a\ndata-dir: b\n":                      "line 1 has a no-break space (U+00A0)",
 		"{\n\t\"name\": \"a\"\n\t\"data-dir\": \"b\"}":     "neither YAML nor JSON: line 3: did not find expected ',' or '}'",
 		"name: a\ncors: \"b\ndata-dir: c\n":                "while scanning a quoted scalar from line 2",
-		"name: a\ncors: *b\n":                              "line 2: unknown anchor 'b'",
+		"name: a\ncors: *b\n":                              "line 2: unknown anchor; text that begins with * needs quotes",
 		"```\nname: a\n```\n":                              "line 1: found character that cannot start any token",
 		"name: a\ndata-dir: caf\xe9\n":                     "line 2: the text is not valid UTF-8",
 		"name: [a, b]\n":                                   "line 1: name: expected one value, not a list or a section",
@@ -83,6 +84,15 @@ func TestConfigFile_ErrorsNameTheLine(t *testing.T) {
 		_, path, _, err := fromFile(t, content)
 		require.ErrorContains(t, err, want)
 		require.ErrorContains(t, err, path)
+	}
+}
+
+func TestConfigFile_UnquotedPasswordsAreNotPrinted(t *testing.T) {
+	for _, first := range "*&!%@`|>[{'\"" {
+		_, _, warnings, err := fromFile(t, "discovery-config:\n  client:\n    auth:\n      password: "+string(first)+"Xy7$k\n")
+		report := fmt.Sprint(warnings, err)
+		require.Contains(t, report, "line ", "%c", first)
+		require.NotContains(t, report, "Xy7", "%c", first)
 	}
 }
 
