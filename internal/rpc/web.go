@@ -110,13 +110,14 @@ type h1Key struct{}
 func newWebServer(s *Server, h http.Handler) *webServer {
 	w := &webServer{s: s, handler: h, conns: make(chan net.Conn), closed: make(chan struct{})}
 	w.h1 = &http.Server{
-		Handler:           http.HandlerFunc(w.serveH1),
-		ReadHeaderTimeout: s.limits.HandshakeTimeout,
-		IdleTimeout:       s.limits.IdleTimeout,
-		MaxHeaderBytes:    s.limits.HeaderListBytes,
-		ErrorLog:          log.New(io.Discard, "", 0),
-		BaseContext:       func(net.Listener) context.Context { return context.WithValue(context.Background(), serverKey{}, s) },
-		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, h1Key{}, c) },
+		Handler:             http.HandlerFunc(w.serveH1),
+		ReadHeaderTimeout:   s.limits.HandshakeTimeout,
+		IdleTimeout:         s.limits.IdleTimeout,
+		MaxHeaderBytes:      s.limits.HeaderListBytes,
+		MaxHeaderValueCount: s.limits.HeaderListBytes / 32, // as many fields as HTTP/2 allows
+		ErrorLog:            log.New(io.Discard, "", 0),
+		BaseContext:         func(net.Listener) context.Context { return context.WithValue(context.Background(), serverKey{}, s) },
+		ConnContext:         func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, h1Key{}, c) },
 	}
 	s.wg.Add(1)
 	go w.routineH1()

@@ -364,3 +364,19 @@ func TestStatusOfCodes(t *testing.T) {
 	}
 	require.Equal(t, "200 499 500 400 504 404 409 403 429 400 409 400 501 500 503 500 401", strings.Join(got, " "))
 }
+
+// By default, net/http accepts only 500.
+func TestGateway_AcceptsManyHeadersWithBothProtocols(t *testing.T) {
+	address := serveBehind(t, Gateway(1<<20), []rpc.Method{{Path: "/etcdserverpb.KV/Put", Inline: func(c *rpc.Call) { c.Reply(&etcdserverpb.PutResponse{}) }}})
+	for name, client := range clients(t) {
+		r, err := http.NewRequestWithContext(t.Context(), "POST", "http://"+address+"/v3/kv/put", nil)
+		require.NoError(t, err)
+		for range 1000 {
+			r.Header.Add("X-A", "b")
+		}
+		res, err := client.Do(r)
+		require.NoError(t, err)
+		require.NoError(t, res.Body.Close())
+		require.Equal(t, http.StatusOK, res.StatusCode, name)
+	}
+}
