@@ -60,6 +60,16 @@ func TestCheckReplicated_ChecksOnlyTransactions(t *testing.T) {
 	require.NoError(t, CheckReplicated(nil))
 }
 
+// Members of different versions must decode the same entries. The first release had no MostNested.
+func TestDecoder_DecodesEntriesOfAnyDepth(t *testing.T) {
+	for _, levels := range []int{MostNested, 3 * MostNested} {
+		entry := protowire.AppendBytes(protowire.AppendTag(nil, fieldRequestTxn, protowire.BytesType), deep(t, levels))
+		r, err := new(Decoder).Replicated(entry)
+		require.NoError(t, err)
+		require.Equal(t, levels, depth(r.Txn))
+	}
+}
+
 // The decoder cuts a field number to 32 bits, and ignores the excess bits of a varint.
 func TestCheckNesting_RefusesFieldsThatOnlyTheDecoderAccepts(t *testing.T) {
 	for name, b := range map[string][]byte{
