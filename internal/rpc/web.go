@@ -262,6 +262,16 @@ func (w *webServer) serveH2(call *Call) {
 	}
 }
 
+// Waited returns the time since the header of an HTTP/2 request arrived, which includes its wait for room for a reply.
+// It returns 0 for HTTP/1.1, where the handler starts at once.
+func Waited(r *http.Request) time.Duration {
+	call, ok := r.Context().Value(callKey{}).(*Call)
+	if !ok {
+		return 0
+	}
+	return time.Duration(call.conn.s.now() - call.began)
+}
+
 // request creates the http.Request of a call.
 func (w *webServer) request(call *Call, u *url.URL) *http.Request {
 	c, h := call.conn, call.h

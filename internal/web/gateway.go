@@ -92,7 +92,7 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func serveUnary(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, body *requests, replies *replies) {
-	if err := body.only(call); err != nil {
+	if err := sendInTime(ctx, w, call, body); err != nil {
 		fail(w, err)
 		return
 	}
@@ -105,7 +105,7 @@ func serveUnary(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall,
 }
 
 func serveStream(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, body *requests, replies *replies) {
-	if err := body.only(call); err != nil {
+	if err := sendInTime(ctx, w, call, body); err != nil {
 		fail(w, err)
 		return
 	}
@@ -406,22 +406,4 @@ func metadata(r *http.Request) ([]rpc.Field, error) {
 func isBase64(v string) bool {
 	_, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(v, "="))
 	return err == nil
-}
-
-// withTimeout returns the context of a request with the deadline of its header Grpc-Timeout. A
-// timeout of zero means none.
-func withTimeout(r *http.Request) (context.Context, context.CancelFunc, error) {
-	text := r.Header.Get("Grpc-Timeout")
-	if text == "" {
-		return r.Context(), func() {}, nil
-	}
-	d, err := rpc.ParseTimeout(text)
-	if err != nil {
-		return nil, nil, status.Errorf(codes.InvalidArgument, "invalid grpc-timeout: %s", text)
-	}
-	if d == 0 {
-		return r.Context(), func() {}, nil
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), d)
-	return ctx, cancel, nil
 }
