@@ -22,10 +22,6 @@ import (
 // dialTimeout is the default of Gateway.dialTimeout.
 const dialTimeout = 3 * time.Second
 
-// lingerTimeout limits the silence of a member after its client has closed its write side. The kernel of a paused member
-// keeps its connections open, so clients that have given up would otherwise fill Options.Connections.
-const lingerTimeout = time.Minute
-
 // Options are the settings of a Gateway.
 type Options struct {
 	// Endpoints are the addresses of the members as host:port. There must be at least one.
@@ -180,60 +176,6 @@ func (g *Gateway) leave(c net.Conn) {
 	g.mu.count--
 	g.mu.Unlock()
 	g.tasks.Done()
-}
-
-// forward copies bytes between a client and a member until both have closed their write sides, or
-// one of the connections has failed. See also lingerTimeout.
-func (g *Gateway) forward(client net.Conn) {
-	member := g.connect()
-	if member == nil || !g.hold(member) {
-		return
-	}
-	defer g.release(member)
-	limitUnsent(client)
-	answers := &lingering{Conn: member}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		pass(member, client)
-		answers.linger()
-	}()
-	pass(client, answers)
-	<-done
-}
-
-// lingering is a connection with a time limit for each read, from the first call of linger on.
-type lingering struct {
-	net.Conn
-	limited atomic.Bool
-}
-
-// linger starts lingerTimeout again, also for a read that is blocked.
-func (c *lingering) linger() {
-	c.limited.Store(true)
-	_ = c.SetReadDeadline(time.Now().Add(lingerTimeout)) // it fails only on a closed connection, as the read will
-}
-
-// Read implements net.Conn.
-func (c *lingering) Read(b []byte) (int, error) {
-	if c.limited.Load() {
-		c.linger()
-	}
-	return c.Conn.Read(b)
-}
-
-// pass copies bytes in one direction until EOF, and then half-closes the destination. After an
-// error it closes both connections, which ends the other direction, too.
-func pass(to, from net.Conn) {
-	// The wrappers keep io.Copy from using splice(2), which holds a pipe with two descriptors even while it is idle.
-	_, err := io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from})
-	if half, ok := to.(interface{ CloseWrite() error }); ok && err == nil {
-		err = half.CloseWrite()
-	}
-	if err != nil {
-		to.Close()
-		from.Close()
-	}
 }
 
 // connect returns a connection to the next endpoint that is up. If none is reached in time, it tries the endpoints that

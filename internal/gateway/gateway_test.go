@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -267,39 +266,3 @@ func TestGateway_DoesNotWaitForALookupThatHangs(t *testing.T) {
 }
 
 // The kernel of a paused member accepts connections and never closes them. A client that gives up must not keep its slot.
-func TestGateway_EndsAConnectionToASilentMemberAfterTheClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g, err := New(Options{Endpoints: []string{"paused:1"}, RetryDelay: time.Hour, Logger: zaptest.NewLogger(t)})
-		require.NoError(t, err)
-		defer g.Close()
-		endpoint, toEndpoint := net.Pipe()
-		g.dialTCP = func(context.Context, string) (net.Conn, error) { return toEndpoint, nil }
-		input, client := io.Pipe()
-		var ended atomic.Bool
-		go func() {
-			g.forward(sender{input: input})
-			ended.Store(true)
-		}()
-		time.Sleep(time.Hour)
-		require.False(t, ended.Load(), "an idle client stays connected")
-
-		require.NoError(t, client.Close())
-		for range 5 {
-			time.Sleep(50 * time.Second)
-			_, err := endpoint.Write([]byte("part"))
-			require.NoError(t, err, "an answer continues after a half-close")
-		}
-		time.Sleep(2 * time.Minute)
-		require.True(t, ended.Load())
-	})
-}
-
-// sender is the connection of a client that sends input and discards the answers.
-type sender struct {
-	net.Conn
-	input io.ReadCloser
-}
-
-func (s sender) Read(b []byte) (int, error)  { return s.input.Read(b) }
-func (s sender) Write(b []byte) (int, error) { return len(b), nil }
-func (s sender) Close() error                { return s.input.Close() }
