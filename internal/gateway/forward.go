@@ -36,8 +36,8 @@ func (g *Gateway) forward(client net.Conn) {
 // memberConn is a connection to a member that enforces lingerTimeout.
 type memberConn struct {
 	net.Conn
-	limited atomic.Bool // linger was called, so each read has a time limit
-	heard   atomic.Bool // a read has returned since Write cleared the field
+	limited  atomic.Bool // linger was called, so each read has a time limit
+	received atomic.Bool // a read has returned since Write cleared the field
 }
 
 // linger starts lingerTimeout again, also for a read that is blocked.
@@ -51,7 +51,7 @@ func (c *memberConn) Read(b []byte) (int, error) {
 	if c.limited.Load() {
 		c.linger()
 	}
-	defer c.heard.Store(true)
+	defer c.received.Store(true)
 	return c.Conn.Read(b)
 }
 
@@ -59,11 +59,11 @@ func (c *memberConn) Read(b []byte) (int, error) {
 // does not read from the client while it writes, so it cannot see whether the client has left.
 func (c *memberConn) Write(b []byte) (written int, err error) {
 	for {
-		c.heard.Store(false)
+		c.received.Store(false)
 		_ = c.SetWriteDeadline(time.Now().Add(lingerTimeout)) // it fails only on a closed connection, as the write will
 		n, err := c.Conn.Write(b[written:])
 		written += n
-		if progress := n > 0 || c.heard.Load(); !progress || !errors.Is(err, os.ErrDeadlineExceeded) {
+		if progress := n > 0 || c.received.Load(); !progress || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return written, err
 		}
 	}
