@@ -13,6 +13,10 @@ import (
 // The kernel of a paused member keeps its connections open, so clients that have given up would otherwise fill Options.Connections.
 const lingerTimeout = time.Minute
 
+// writeRetry is the time after which a blocked write to a member is tried again. A new attempt may fit more bytes into the
+// socket although the member reads nothing. So it must be far below lingerTimeout, which starts again after such progress.
+const writeRetry = time.Second
+
 // forward copies bytes between a client and a member until both have closed their write sides, or
 // one of the connections has failed. See also lingerTimeout.
 func (g *Gateway) forward(client net.Conn) {
@@ -58,15 +62,22 @@ func (c *memberConn) Read(b []byte) (int, error) {
 // Write implements net.Conn. It fails if the member neither reads nor sends a byte during a whole lingerTimeout. The gateway
 // does not read from the client while it writes, so it cannot see whether the client has left.
 func (c *memberConn) Write(b []byte) (written int, err error) {
-	for {
+	for stalled := time.Duration(0); stalled < lingerTimeout; {
 		c.received.Store(false)
-		_ = c.SetWriteDeadline(time.Now().Add(lingerTimeout)) // it fails only on a closed connection, as the write will
-		n, err := c.Conn.Write(b[written:])
+		_ = c.SetWriteDeadline(time.Now().Add(writeRetry)) // it fails only on a closed connection, as the write will
+		var n int
+		n, err = c.Conn.Write(b[written:])
 		written += n
-		if progress := n > 0 || c.received.Load(); !progress || !errors.Is(err, os.ErrDeadlineExceeded) {
+		switch {
+		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return written, err
+		case n > 0 || c.received.Load():
+			stalled = 0
+		default:
+			stalled += writeRetry
 		}
 	}
+	return written, err
 }
 
 // CloseWrite closes the write side, if the connection supports that.

@@ -65,7 +65,9 @@ func TestGateway_EndsAConnectionToAMemberThatNeitherReadsNorSends(t *testing.T) 
 			_, err := endpoint.Write([]byte("part"))
 			require.NoError(t, err, "a member that only sends stays connected")
 		}
-		time.Sleep(2 * time.Minute)
+		time.Sleep(59 * time.Second)
+		require.False(t, ended.Load())
+		time.Sleep(3 * time.Second)
 		require.True(t, ended.Load())
 	})
 }
