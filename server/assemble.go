@@ -11,7 +11,6 @@ import (
 	"etcd.alt/internal/audit"
 	"etcd.alt/internal/auth/password"
 	"etcd.alt/internal/auth/token"
-	"etcd.alt/internal/pbwire"
 	"etcd.alt/internal/proposer"
 	"etcd.alt/internal/raft"
 	"etcd.alt/internal/replica"
@@ -101,7 +100,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		StateBytes:     func() int64 { return m.state.View().Keys.InUse },
 		ShortOfMemory:  m.shortOfMemory,
 		FreeMemory:     m.freeMemory,
-		Unbounded:      pbwire.TouchesMany,
+		MayBlock:       m.state.MayBlock,
 		Rest:           m.restSweep,
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),
 		LongPause:      c.ElectionTimeout,

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/segment"
@@ -136,6 +137,59 @@ func TestSlowDisk_FlushDelaysNoCalls(t *testing.T) {
 	m.replica.Tick()
 	for range 2 { // the first put may be in the same turn as the tick
 		require.NoError(t, put(t, conn, "after", 10))
+	}
+}
+
+// A write may need a value from the disk. Meanwhile the raft loop must run, or a leader would send no heartbeats.
+func TestSlowDisk_ReadOfAWriteDoesNotBlockRaft(t *testing.T) {
+	t.Parallel()
+	key := []byte("cold")
+	putIf := func(target etcdserverpb.Compare_CompareTarget, otherwise ...*etcdserverpb.RequestOp) *etcdserverpb.TxnRequest {
+		return &etcdserverpb.TxnRequest{
+			Compare: []*etcdserverpb.Compare{{Key: key, Target: target}},
+			Success: []*etcdserverpb.RequestOp{putOp(&etcdserverpb.PutRequest{Key: key})},
+			Failure: otherwise,
+		}
+	}
+	for name, write := range map[string]struct {
+		method  string
+		request any
+	}{
+		"prev_kv":        {"KV/Put", &etcdserverpb.PutRequest{Key: key, PrevKv: true}},
+		"compared value": {"KV/Txn", putIf(etcdserverpb.Compare_VALUE)},
+		"conflict":       {"KV/Txn", putIf(etcdserverpb.Compare_VERSION, rangeOp(&etcdserverpb.RangeRequest{Key: key}))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := testConfig(t)
+			m := start(t, c)
+			require.NoError(t, put(t, dial(t, m), string(key), 10))
+			require.NoError(t, m.Close())
+
+			fs := &gateFS{FS: vfs.Default, suffix: segment.Suffix, waited: make(chan struct{}, 1)}
+			m = startWith(t, c, onDisk(fs))
+			conn := dial(t, m)
+			fs.mu.Lock()
+			open := sync.OnceFunc(fs.mu.Unlock)
+			defer open()
+			answered := make(chan error, 2)
+			go func() {
+				_, err := call[emptypb.Empty](t, conn, write.method, write.request)
+				answered <- err
+			}()
+			select {
+			case <-fs.waited:
+			case err := <-answered:
+				t.Fatalf("the write has not read the disk; error: %v", err)
+			}
+			go func() { answered <- put(t, conn, "later", 10) }()
+			require.Eventually(t, func() bool {
+				s := m.replica.Status()
+				return s.Commit >= s.Applied+2
+			}, 5*time.Second, time.Millisecond, "the later put is committed")
+			open()
+			require.NoError(t, <-answered)
+			require.NoError(t, <-answered)
+		})
 	}
 }
 

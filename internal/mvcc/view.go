@@ -64,6 +64,12 @@ func (v *View) RecordSize(key []byte) int64 {
 	return 0
 }
 
+// Cached reports whether a read of a key needs no file: its record is in the cache, or the key does not exist.
+func (v *View) Cached(key []byte) bool {
+	ver := v.get(view(key), v.Revision)
+	return ver == nil || ver.cached.Load() != nil
+}
+
 // TombstoneBytes returns the size of the records that a delete of a range would write. It is at most InUse. The walk of
 // the index ends early when the size exceeds most.
 func (v *View) TombstoneBytes(key, end []byte, most int64) (n int64) {

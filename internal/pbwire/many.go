@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The fields that TouchesMany, RevokedLease, CheckReplicated and Decoder follow.
+// The fields that TouchesMany, MayRead, RevokedLease, CheckReplicated and Decoder follow.
 const (
 	fieldRequestRange  protowire.Number = 3 // of an InternalRaftRequest
 	fieldRequestPut    protowire.Number = 4
@@ -24,13 +24,15 @@ const (
 	fieldOpPut    protowire.Number = 2
 	fieldOpDelete protowire.Number = 3
 
-	fieldRangeEnd    protowire.Number = 2 // of a RangeRequest and a DeleteRangeRequest
-	fieldCompareEnd  protowire.Number = 64
-	fieldIgnoreValue protowire.Number = 5 // of a PutRequest
+	fieldRangeEnd     protowire.Number = 2 // of a RangeRequest and a DeleteRangeRequest
+	fieldCompareEnd   protowire.Number = 64
+	fieldPutPrevKV    protowire.Number = 4 // of a PutRequest
+	fieldIgnoreValue  protowire.Number = 5
+	fieldDeletePrevKV protowire.Number = 3 // of a DeleteRangeRequest
 )
 
-// errMany ends the walk of TouchesMany.
-var errMany = errors.New("pbwire: the request may touch many keys")
+// errFound ends the walks of TouchesMany and MayRead.
+var errFound = errors.New("pbwire: found the field")
 
 // TouchesMany reports whether an encoded InternalRaftRequest may read or delete more keys than it names. That holds
 // for a revocation, and for a request with a range end. TouchesMany also returns true for a nested transaction, for a put
@@ -46,17 +48,34 @@ func TouchesMany(request []byte) bool {
 		case fieldRequestTxn:
 			return eachField(value, findManyInTxn)
 		case fieldRequestRevoke:
-			return errMany
+			return errFound
 		}
 		if field >= fieldFirstAuth && field <= fieldLastAuth && field != fieldAuthenticate {
-			return errMany
+			return errFound
 		}
 		return nil
 	})
 	return err != nil
 }
 
-// findManyInTxn returns errMany if a field of a TxnRequest may touch many keys.
+// MayRead reports whether an encoded InternalRaftRequest is a range, a transaction, or a write with prev_kv. It also returns
+// true for a request that it cannot parse. It allocates nothing.
+func MayRead(request []byte) bool {
+	err := eachField(request, func(field protowire.Number, value []byte) error {
+		switch field {
+		case fieldRequestRange, fieldRequestTxn:
+			return errFound
+		case fieldRequestPut:
+			return findField(value, fieldPutPrevKV)
+		case fieldRequestDelete:
+			return findField(value, fieldDeletePrevKV)
+		}
+		return nil
+	})
+	return err != nil
+}
+
+// findManyInTxn returns errFound if a field of a TxnRequest may touch many keys.
 func findManyInTxn(field protowire.Number, value []byte) error {
 	if field == fieldCompare {
 		return findField(value, fieldCompareEnd)
@@ -68,18 +87,18 @@ func findManyInTxn(field protowire.Number, value []byte) error {
 		case fieldOpPut:
 			return findField(op, fieldIgnoreValue)
 		case fieldTxn:
-			return errMany
+			return errFound
 		}
 		return nil
 	})
 }
 
-// findField returns errMany if a message has a field with this number, or cannot be parsed.
+// findField returns errFound if a message has a field with this number, or cannot be parsed.
 func findField(message []byte, number protowire.Number) error {
 	for len(message) > 0 {
 		field, _, n := protowire.ConsumeField(message)
 		if n < 0 || field == number {
-			return errMany
+			return errFound
 		}
 		message = message[n:]
 	}

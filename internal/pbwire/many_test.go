@@ -45,3 +45,24 @@ func TestTouchesMany_FindsRangesAndRevocations(t *testing.T) {
 	}
 	require.False(t, TouchesMany(nil), "the first entry of a leader")
 }
+
+func TestMayRead_FindsRangesTransactionsAndPrevKV(t *testing.T) {
+	key := []byte("k")
+	for _, c := range []struct {
+		request *pb.InternalRaftRequest
+		want    bool
+	}{
+		{&pb.InternalRaftRequest{Range: &pb.RangeRequest{Key: key}}, true},
+		{&pb.InternalRaftRequest{Txn: &pb.TxnRequest{}}, true},
+		{&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, PrevKv: true}}, true},
+		{&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Value: key, Lease: 1}}, false},
+		{&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: key, PrevKv: true}}, true},
+		{&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: key}}, false},
+		{&pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1, TTL: 1}}, false},
+	} {
+		b, err := c.request.MarshalVT()
+		require.NoError(t, err)
+		require.Equal(t, c.want, MayRead(b), c.request)
+		require.Zero(t, testing.AllocsPerRun(10, func() { MayRead(b) }), c.request)
+	}
+}

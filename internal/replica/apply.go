@@ -21,12 +21,12 @@ type outcome struct {
 // maxLoopBytes limits a task that the loop applies itself. So many bytes can have tens of thousands of puts.
 const maxLoopBytes = 512 << 10
 
-// unbounded reports whether the entries may take too long for the loop.
-func (r *Core) unbounded(entries []*raftpb.Entry) bool {
+// mayBlock reports whether the entries may take too long for the loop.
+func (r *Core) mayBlock(entries []*raftpb.Entry) bool {
 	bytes := 0
-	return r.c.Unbounded != nil && slices.ContainsFunc(entries, func(e *raftpb.Entry) bool {
+	return r.c.MayBlock != nil && slices.ContainsFunc(entries, func(e *raftpb.Entry) bool {
 		bytes += len(e.GetData())
-		return bytes > maxLoopBytes || e.GetType() == raftpb.EntryNormal && r.c.Unbounded(e.GetData())
+		return bytes > maxLoopBytes || e.GetType() == raftpb.EntryNormal && r.c.MayBlock(e.GetData())
 	})
 }
 

@@ -53,9 +53,10 @@ type Config struct {
 	// FreeMemory, if set, returns the bytes that the process may take in addition. With few of them, a follower accepts entries only
 	// as fast as it applies them. FreeMemory is called on any goroutine and must not block.
 	FreeMemory func() int64
-	// Unbounded, if set, reports whether the time to apply a request can grow with the size of the state. The apply
-	// stage applies such a request, and each large task, so that the loop keeps sending heartbeats.
-	Unbounded func(request []byte) bool
+	// MayBlock, if set, reports whether applying a request may wait for the disk, or take a time that grows with the size of the
+	// state. The apply stage applies such a request, and each large task, so that the loop keeps sending heartbeats. MayBlock is
+	// called on the loop's goroutine, while neither State.Apply nor State.Install runs. It must not block.
+	MayBlock func(request []byte) bool
 	// Rest, if set, is called after each millisecond of sweeping. It must not block, and must arrange that resume is
 	// called later, on any goroutine. Until then the loop does not sweep. Without rests the loop never sleeps
 	// during a sweep, and Go's scheduler polls the network only every 10 ms if its other processors are busy, too.

@@ -166,7 +166,7 @@ func (r *Core) work() (bool, error) {
 			r.waiting = append(r.waiting, a)
 			continue
 		}
-		if !r.stages.InPlace() || r.applying > 0 || r.c.State.Busy() || r.unbounded(a.Entries) {
+		if !r.stages.InPlace() || r.applying > 0 || r.c.State.Busy() || r.mayBlock(a.Entries) {
 			r.applying++
 			r.stages.Apply(a)
 			continue

@@ -13,7 +13,7 @@
 // the stage is idle and nothing else could run meanwhile. Otherwise the goroutine of the stage
 // runs it. A handoff to another goroutine costs a wake-up on an idle machine, and gains overlap
 // on a busy one. The release of log segments, the writes of a leader with followers, large apply tasks,
-// and entries that Config.Unbounded selects, never run in place.
+// and entries that Config.MayBlock selects, never run in place.
 // The goroutine of the apply stage also flushes and sweeps the state between its tasks.
 //
 // A failed sync ends the member. Nothing is acknowledged after it, and the sync is not retried, because the page
