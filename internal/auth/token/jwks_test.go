@@ -2,6 +2,7 @@ package token
 
 import (
 	"encoding/json"
+	"math/big"
 	"testing"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -41,6 +42,23 @@ func TestKeySetFile_IgnoresUnusableKeys(t *testing.T) {
 	require.False(t, valid(first, "first"))
 	p.look()
 	require.Equal(t, 2, logs.FilterMessage("ignoring keys that cannot be used").Len(), "one line for each content of the file")
+}
+
+// Such a key verifies no token, so it must not replace the keys of the previous file.
+func TestKeySetFile_KeepsItsKeysIfAnRSAKeyIsDamaged(t *testing.T) {
+	key := newRSA(t, 1024)
+	path := writeFile(t, "keys.json", jwksOf(jwkOf(key.Public(), nil)))
+	p, _, _ := startSigned(t, "jwt,jwks="+path)
+	text := forge(t, jwt.SigningMethodRS256, key, nil, claimed{"username": "a", "exp": 1_900_000_000})
+	for name, damage := range map[string]claimed{
+		"even modulus":  {"n": b64(new(big.Int).SetBit(key.N, 0, 0).Bytes())},
+		"even exponent": {"e": b64([]byte{1, 0, 0})},
+	} {
+		writeFile(t, path, jwksOf(jwkOf(key.Public(), damage)))
+		p.look()
+		_, err := p.Read(text)
+		require.NoError(t, err, name)
+	}
 }
 
 // RFC 9864 renames "EdDSA" to "Ed25519", in keys and in tokens.

@@ -130,6 +130,9 @@ func publicKey(public any, name, alg string) (key, error) {
 		if bits := p.N.BitLen(); bits < 1024 || bits > largestRSA {
 			return k, fmt.Errorf("it is an RSA key of %d bits; there may be %d to %d", bits, 1024, largestRSA)
 		}
+		if p.N.Bit(0) == 0 || p.E < 3 || p.E%2 == 0 { // crypto/rsa would refuse each signature
+			return k, errors.New("it is a damaged RSA key: its modulus and its exponent must be odd and above 1")
+		}
 		switch k.method.(type) {
 		case *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS:
 		default:
