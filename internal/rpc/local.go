@@ -231,6 +231,7 @@ func (l *LocalCall) runInline() bool {
 			request.endTurn(reply)
 		}()
 	}
+	call.started = c.s.now()
 	if !call.admit() {
 		return false
 	}

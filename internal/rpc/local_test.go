@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -207,6 +208,35 @@ func TestLocalCall_FailsIfItsDeadlineDropsMessages(t *testing.T) {
 	if err := <-ended; status.Code(err) != codes.DeadlineExceeded {
 		t.Error(err)
 	}
+}
+
+// The request may arrive long after the call has begun. A handler measures its own time limits from StartTime.
+func TestLocalCall_StartsWithItsRequest(t *testing.T) {
+	sent, started := make(chan time.Duration, 1), make(chan time.Duration, 1)
+	h := localDoor(t, func(_ http.ResponseWriter, r *http.Request) {
+		l, err := Local(r, "/test.S/Start", nil)
+		if !assert.NoError(t, err) {
+			return
+		}
+		defer l.Close()
+		for l.call.Now() == l.call.StartTime() {
+			runtime.Gosched()
+		}
+		sent <- l.call.Now()
+		assert.NoError(t, l.Send(nil))
+		l.CloseSend()
+	}, func(o *Options) {
+		o.Methods = append(o.Methods, Method{Path: "/test.S/Start", Inline: func(c *Call) {
+			started <- c.StartTime()
+			c.Fail(codes.Aborted, "no reply")
+		}})
+	})
+	res, err := http.Get("http://" + h.addr + "/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	res.Body.Close()
+	assert.LessOrEqual(t, <-sent, <-started)
 }
 
 func TestLocalCallsEndWithTheServer(t *testing.T) {
