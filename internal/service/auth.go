@@ -112,10 +112,10 @@ func (s *Service) authStatus(c *rpc.Call) {
 }
 
 // readUsers answers a call from the auth state after a read barrier, if check permits the
-// caller.
+// caller. The answer may be as large as usersBytes, so it is not built on the raft loop.
 func (s *Service) readUsers(c *rpc.Call, check func(*machine.Rights) error, answer func(v *machine.View) error) {
 	c.Keep()
-	s.linearizable(c, func() {
+	s.afterBarrier(c, func() {
 		v := s.c.Machine.View()
 		by, err := s.access.Permissions(v, s.access.CredentialOf(c))
 		if err == nil {
@@ -127,7 +127,7 @@ func (s *Service) readUsers(c *rpc.Call, check func(*machine.Rights) error, answ
 		if err != nil {
 			fail(c, err)
 		}
-	}, nil)
+	})
 }
 
 // userGet serves Auth.UserGet.

@@ -101,10 +101,7 @@ func TestLargeRequests_AreLimitedWithoutAWorker(t *testing.T) {
 	f := newLargeRig(t)
 	busy, release := context.WithCancel(t.Context())
 	defer release()
-	f.service.workers.stop()
-	f.service.workers.mu.Lock()
-	f.service.workers.mu.closed = false
-	f.service.workers.mu.Unlock()
+	f.withoutWorkers()
 	f.service.workers.wg.Go(func() {
 		<-busy.Done()
 		f.service.workers.routineWork()

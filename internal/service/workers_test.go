@@ -15,6 +15,38 @@ import (
 	pb "etcd.alt/api/etcdserverpb"
 )
 
+// withoutWorkers stops the workers, but keeps their queue open. The returned function waits for jobs, and removes them from it.
+func (f *forgetful) withoutWorkers() (take func() []job) {
+	w := &f.service.workers
+	w.stop()
+	w.mu.Lock()
+	w.mu.closed = false
+	w.mu.Unlock()
+	return func() (queued []job) {
+		require.Eventually(f.t, func() bool {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			queued, w.mu.jobs = w.mu.jobs, nil
+			return len(queued) > 0
+		}, 20*time.Second, time.Millisecond)
+		return queued
+	}
+}
+
+// The raft loop ends a barrier. Users and roles may have many megabytes, and the loop sends no heartbeats while it encodes them.
+func TestWorkers_AnswerReadsOfUsersAfterABarrier(t *testing.T) {
+	f := newForgetful(t)
+	take := f.withoutWorkers()
+	answered := make(chan error, 1)
+	go func() {
+		answered <- f.conn.Invoke(t.Context(), "/etcdserverpb.Auth/RoleList", &pb.AuthRoleListRequest{}, &pb.AuthRoleListResponse{})
+	}()
+	j := take()[0]
+	j.run()
+	j.call.Flush()
+	require.NoError(t, <-answered)
+}
+
 // If workers served calls that have ended, clients that time out and retry could keep them busy with nothing else.
 func TestWorkers_SkipCallsThatHaveEnded(t *testing.T) {
 	key := []byte("k")
@@ -35,22 +67,12 @@ func TestWorkers_SkipCallsThatHaveEnded(t *testing.T) {
 				return slices.DeleteFunc(f.service.Counts().Requests, func(c RequestCounts) bool { return !c.Well })
 			}
 			before := served()
-			w := &f.service.workers
-			w.stop() // the test is the only worker
-			w.mu.Lock()
-			w.mu.closed = false
-			w.mu.Unlock()
+			take := f.withoutWorkers()
 
 			var client sync.WaitGroup
 			ctx, leave := context.WithCancel(t.Context())
 			client.Go(func() { _ = f.conn.Invoke(ctx, "/etcdserverpb.KV/"+method, request, &emptypb.Empty{}) })
-			var queued []job
-			require.Eventually(t, func() bool {
-				w.mu.Lock()
-				defer w.mu.Unlock()
-				queued, w.mu.jobs = w.mu.jobs, nil
-				return len(queued) > 0
-			}, time.Minute, time.Millisecond)
+			queued := take()
 			leave()
 			client.Wait()
 			require.Eventually(t, queued[0].call.Finished, time.Minute, time.Millisecond)
