@@ -53,6 +53,7 @@ type Call struct {
 	queue      [][]byte // DATA that waits for the client's windows
 	queueOff   int
 	queued     int
+	drainedAt  int64 // when bytes last left the queue of a stream
 	endBlock   []byte
 	sendWindow int64
 	bulk       bool

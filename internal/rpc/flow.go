@@ -91,6 +91,14 @@ func (c *Conn) queueLocked(call *Call, b []byte) {
 	c.enrolLocked(call)
 }
 
+// drainedLocked is called when n bytes leave the queue of a call for its client.
+func (c *Conn) drainedLocked(call *Call, n int) {
+	c.mu.out.countQueued(call, -n)
+	if call.sendable != nil {
+		call.drainedAt = c.s.now()
+	}
+}
+
 // countQueued adds n to the queued bytes of a call.
 func (o *outbox) countQueued(call *Call, n int) {
 	call.queued += n
@@ -180,7 +188,7 @@ func (c *Conn) pumpLocked() {
 		o.out = appendFrameHeader(o.out, n, http2.FrameData, flags, call.id)
 		o.sentLocked(n)
 		call.sendWindow -= int64(n)
-		o.countQueued(call, -n)
+		c.drainedLocked(call, n)
 		for n > 0 {
 			head := call.queue[0][call.queueOff:]
 			k := min(n, len(head))

@@ -278,7 +278,7 @@ func (l *LocalCall) read(b []byte) error {
 		n := copy(b, head)
 		b = b[n:]
 		call.queueOff += n
-		c.mu.out.countQueued(call, -n)
+		c.drainedLocked(call, n)
 		if n == len(head) {
 			call.sentPieceLocked()
 		}

@@ -280,3 +280,23 @@ func TestOffer_DoesNotOvertakeQueuedBytes(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestSinceDrained_CountsFromAPartOfAMessage(t *testing.T) {
+	h, given := offering(t)
+	p := rawDial(t, h, window(0))
+	p.headers(1, "Offer", false)
+	p.push()
+	s := <-given
+	s.Offer(message(strings.Repeat("x", 1000)), 1, 0)
+	s.Flush()
+	opened := time.Now()
+	if waited := time.Since(opened); s.SinceDrained() <= waited {
+		t.Error("bytes have left the queue of a stream with a closed window")
+	}
+	p.fr.WriteWindowUpdate(1, 10)
+	p.push()
+	p.until("data", func(e event) bool { return e.typ == http2.FrameData })
+	if s.SinceDrained() > time.Since(opened) {
+		t.Error("the first bytes of the message have not counted")
+	}
+}

@@ -3,6 +3,7 @@ package rpc
 import (
 	"io"
 	"sync"
+	"time"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
@@ -126,6 +127,15 @@ func (call *Call) endErrLocked() error {
 // Reset ends the stream at once, with RST_STREAM. Waiting calls of Recv and Send return an
 // error. Any goroutine may call it at any time.
 func (s *Stream) Reset() { s.call.abort() }
+
+// SinceDrained returns the time since the client last took bytes that had waited for it, or since the call began. It shows
+// progress while Send waits behind a large message. Any goroutine may call it at any time.
+func (s *Stream) SinceDrained() time.Duration {
+	c := s.call.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Duration(c.s.now() - max(s.call.drainedAt, s.call.began))
+}
 
 // abort implements Stream.Reset.
 func (call *Call) abort() {

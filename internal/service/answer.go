@@ -284,7 +284,7 @@ func (s *Service) replyLater(c *rpc.Call, a *answer, listings []*mvcc.Listing, r
 func (s *Service) streamAnswer(c *rpc.Call, a *answer, listings []*mvcc.Listing, release func(), longest time.Duration) {
 	c.Stream(func(ctx context.Context, stream *rpc.Stream) error {
 		defer release()
-		w := newWatchdog(stream.Reset, longest)
+		w := newWatchdog(stream, longest)
 		defer w.stop()
 		for _, l := range listings {
 			l.InTurn(ctx.Done(), w.moved)

@@ -3,7 +3,6 @@ package service
 import (
 	"context"
 	"math"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -91,7 +90,7 @@ func (s *Service) answerRange(c *rpc.Call, r *etcdserverpb.RangeRequest) {
 func (s *Service) streamRange(c *rpc.Call, reply *rangeReply, l *mvcc.Listing, size int) {
 	ok := c.Stream(func(ctx context.Context, stream *rpc.Stream) error {
 		defer l.Close()
-		w := newWatchdog(stream.Reset, longestListing)
+		w := newWatchdog(stream, longestListing)
 		defer w.stop()
 		l.InTurn(ctx.Done(), w.moved)
 		// Header, then records, then more and count: in the order of the fields.
@@ -134,30 +133,4 @@ func (p *pieces) Send(b []byte) error {
 	err := p.out.Send(b)
 	p.moved()
 	return err
-}
-
-// watchdog calls a function when a stream has made no progress for stalledListing, or exceeds its total time limit.
-type watchdog struct {
-	mu    sync.Mutex
-	timer *time.Timer
-	until time.Time
-}
-
-func newWatchdog(end func(), longest time.Duration) *watchdog {
-	return &watchdog{timer: time.AfterFunc(stalledListing, end), until: time.Now().Add(longest)}
-}
-
-func (w *watchdog) moved() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	// After the timer has fired, there is nothing to postpone.
-	if w.timer.Stop() {
-		w.timer.Reset(min(stalledListing, time.Until(w.until)))
-	}
-}
-
-func (w *watchdog) stop() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.timer.Stop()
 }

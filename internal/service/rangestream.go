@@ -114,7 +114,7 @@ var errStreamReplaced = status.Error(codes.Unavailable, "etcdserver: the member 
 // sent, and the caller may retry.
 func (s *Service) sendParts(ctx context.Context, stream *rpc.Stream, l *mvcc.Listing, revision int64, r *etcdserverpb.RangeRequest) error {
 	defer l.Close()
-	w := newWatchdog(stream.Reset, longestListing)
+	w := newWatchdog(stream, longestListing)
 	defer w.stop()
 	l.InTurn(ctx.Done(), w.moved)
 	var part []byte // the fields of a RangeResponse

@@ -94,7 +94,7 @@ func (s *Service) mayHave(ctx context.Context, who access.Credential, file *stat
 }
 
 func sendSnapshot(stream *rpc.Stream, file *state.Backup) error {
-	w := newWatchdog(stream.Reset, longestSnapshot)
+	w := newWatchdog(stream, longestSnapshot)
 	defer w.stop()
 	out := &blobs{stream: stream, left: file.Bytes(), moved: w.moved}
 	out.message.Version = file.Version()
