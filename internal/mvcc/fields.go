@@ -18,7 +18,7 @@ type Output interface {
 const pieceBytes = 64 << 10
 
 // WriteFields writes the records of a pinned listing as a repeated field of a message, in the order
-// of the answer. Each record is read directly to its place in the message.
+// of the answer. Each record is read directly to its place in the message. Errors are as for Each, but all pieces that were sent are valid.
 func (l *Listing) WriteFields(field protowire.Number, out Output) error {
 	r := turnReader{Listing: l}
 	var list []found
@@ -45,7 +45,7 @@ func (l *Listing) WriteFields(field protowire.Number, out Output) error {
 	if err != nil {
 		return err
 	}
-	return flush()
+	return l.unlessSwept(flush())
 }
 
 func (r *turnReader) writePiece(field protowire.Number, list []found, size int, out Output) error {
@@ -71,7 +71,7 @@ func (r *turnReader) writePiece(field protowire.Number, list []found, size int, 
 		}
 	}
 	sortByRevision(cold)
-	if err := r.read(list, cold); err != nil {
+	if err := r.unlessSwept(r.read(list, cold)); err != nil {
 		return err
 	}
 	return out.Send(b)

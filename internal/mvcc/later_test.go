@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/store"
 	"etcd.alt/test/sim/disk"
@@ -134,6 +135,38 @@ func TestHold_KeepsTheRecordsThatItsEntryReplaces(t *testing.T) {
 	release()
 	sweepAll(t, s, u)
 	require.EqualValues(t, 1, u.Swept().Records)
+}
+
+// sink is an Output that counts its bytes.
+type sink int
+
+func (*sink) Buffer(n int) ([]byte, error) { return make([]byte, 0, n), nil }
+
+func (s *sink) Send(b []byte) error {
+	*s += sink(len(b))
+	return nil
+}
+
+// The sweep removes the first key from the old state. The next key would take its place in a page of the same size.
+func TestHold_ListingFailsAfterItsRelease(t *testing.T) {
+	s, u := withKeys(t, 3)
+	u.SkipHashes()
+	page, err := u.Read(&etcdserverpb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Limit: 1}, &Room{})
+	require.NoError(t, err)
+	u.End()
+	commit(t, s, u)
+	release := Hold([]*Listing{page.Later})
+	require.NoError(t, page.Later.Measure())
+	u.Put(numbered(0), nil, 0)
+	require.NoError(t, u.Compact(u.End()))
+	commit(t, s, u)
+	release()
+	sweepAll(t, s, u)
+
+	var sent sink
+	require.ErrorIs(t, page.Later.WriteFields(2, &sent), errs.Timeout)
+	require.Zero(t, sent)
+	require.ErrorIs(t, page.Later.Each(func([]byte) error { return nil }), errs.Timeout)
 }
 
 // operate runs one random operation. There is no room for its result, so that it is read

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -33,6 +34,7 @@ type pins struct {
 type pin struct {
 	revision int64
 	heavy    bool
+	removed  atomic.Bool // set before the sweep can pass the revision
 }
 
 // add pins a revision. It returns nil if there are too many pins.
@@ -48,7 +50,7 @@ func (p *pins) add(revision int64, heavy bool) *pin {
 	if p.mu.at == nil {
 		p.mu.at = map[*pin]struct{}{}
 	}
-	one := &pin{revision, heavy}
+	one := &pin{revision: revision, heavy: heavy}
 	p.mu.at[one] = struct{}{}
 	return one
 }
@@ -68,6 +70,7 @@ func (p *pins) hold(revision int64) *pin {
 func (p *pins) remove(one *pin) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	one.removed.Store(true)
 	if _, held := p.mu.at[one]; held && one.heavy {
 		p.mu.heavy--
 	}
@@ -272,7 +275,7 @@ func (l *Listing) walk(fn func(found) error) error {
 
 // Each reads the records, in the order of the answer. They are shared and must not be changed.
 // It stops at the first error of fn or of the store. If the revision is not pinned, it may
-// return errs.Compacted or ErrStale. The records already passed to fn are then invalid.
+// return errs.Compacted or ErrStale. If the pin was released, it returns errs.Timeout. The records already passed to fn are then invalid.
 func (l *Listing) Each(fn func(record []byte) error) error { return l.unlessSwept(l.each(fn)) }
 
 // unlessSwept returns err, the result of reading the records, unless a sweep may have deleted some of them meanwhile.
@@ -281,6 +284,8 @@ func (l *Listing) unlessSwept(err error) error {
 		if stale := l.view.fresh(l.request.Revision); stale != nil {
 			return stale
 		}
+	} else if l.pin.removed.Load() {
+		return errs.Timeout
 	}
 	return err
 }
