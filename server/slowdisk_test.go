@@ -141,6 +141,7 @@ func TestSlowDisk_FlushDelaysNoCalls(t *testing.T) {
 }
 
 // A write may need a value from the disk. Meanwhile the raft loop must run, or a leader would send no heartbeats.
+// The state must count as busy, so that such a leader transfers its leadership after the timeout of a request.
 func TestSlowDisk_ReadOfAWriteDoesNotBlockRaft(t *testing.T) {
 	t.Parallel()
 	key := []byte("cold")
@@ -156,6 +157,8 @@ func TestSlowDisk_ReadOfAWriteDoesNotBlockRaft(t *testing.T) {
 		request any
 	}{
 		"prev_kv":        {"KV/Put", &etcdserverpb.PutRequest{Key: key, PrevKv: true}},
+		"ignore_value":   {"KV/Put", &etcdserverpb.PutRequest{Key: key, IgnoreValue: true}},
+		"delete":         {"KV/DeleteRange", &etcdserverpb.DeleteRangeRequest{Key: key, PrevKv: true}},
 		"compared value": {"KV/Txn", putIf(etcdserverpb.Compare_VALUE)},
 		"conflict":       {"KV/Txn", putIf(etcdserverpb.Compare_VERSION, rangeOp(&etcdserverpb.RangeRequest{Key: key}))},
 	} {
@@ -186,9 +189,11 @@ func TestSlowDisk_ReadOfAWriteDoesNotBlockRaft(t *testing.T) {
 				s := m.replica.Status()
 				return s.Commit >= s.Applied+2
 			}, 5*time.Second, time.Millisecond, "the later put is committed")
+			require.True(t, m.state.Busy())
 			open()
 			require.NoError(t, <-answered)
 			require.NoError(t, <-answered)
+			require.Eventually(t, func() bool { return !m.state.Busy() }, 5*time.Second, time.Millisecond)
 		})
 	}
 }

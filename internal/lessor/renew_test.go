@@ -75,7 +75,7 @@ func lead(t *testing.T, followers ...uint64) *leader {
 	require.NoError(t, err)
 	r := replica.New(replica.Config{
 		Node: node, Log: d.Log, State: stallable{st, m}, OnAnswered: func() {}, Now: func() time.Duration { return 0 }, OnBecomeLeader: clock.OnBecomeLeader, RequestTicks: 70, RetryTicks: 5, FirstRead: 1,
-		OnLeaderAppend: clock.OnLeaderAppend, Send: m.answer, MayBlock: func([]byte) bool { return len(followers) > 0 },
+		OnLeaderAppend: clock.OnLeaderAppend, Send: m.answer, MayBlock: func([]byte, func(uint64) bool) bool { return len(followers) > 0 },
 	})
 	stop := make(chan struct{})
 	p := proposer.New(proposer.Config{Replica: r, View: st.View, FirstID: 1, RequestTimeout: time.Minute, Stop: stop})

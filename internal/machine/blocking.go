@@ -9,10 +9,11 @@ import (
 	"etcd.alt/internal/pbwire"
 )
 
-// MayBlock reports whether the next Apply may take long for an encoded request: the request touches many keys, or reads a record that
-// is not in the cache. The result also holds if other requests precede it in the batch. MayBlock reads no file. It must not run
-// concurrently with Apply or Replace.
-func (m *Machine) MayBlock(request []byte) bool {
+// MayBlock reports whether the next Apply may take long for an encoded request: the request touches many keys, or reads a
+// record that is not in the cache. wanted is as for Apply. MayBlock reads no file. It must not run concurrently with Apply or Replace.
+//
+// The result also holds after other requests of the same batch. Rarely, the cache evicts the record before Apply reads it.
+func (m *Machine) MayBlock(request []byte, wanted func(id uint64) bool) bool {
 	if pbwire.TouchesMany(request) {
 		return true
 	}
@@ -24,20 +25,20 @@ func (m *Machine) MayBlock(request []byte) bool {
 		return false // applyRequest handles it
 	}
 	v := m.View().Keys
-	if r.Txn != nil {
-		return txnReadsStore(v, r.Txn)
-	}
-	return readsStore(v, r.Range, r.Put, r.DeleteRange)
-}
-
-// txnReadsStore reports whether a transaction may read a record that is not in the cache. It must name single keys only,
-// and have no nested transaction.
-func txnReadsStore(v *mvcc.View, r *etcdserverpb.TxnRequest) bool {
-	for _, c := range r.Compare {
+	for _, c := range r.Txn.GetCompare() {
 		if c.Target == etcdserverpb.Compare_VALUE && !v.Cached(c.Key) {
 			return true
 		}
 	}
+	if !wanted(requestID(r)) {
+		return false // only the member of the caller reads records for the answer
+	}
+	return readsStore(v, r.Range, r.Put, r.DeleteRange) || r.Txn != nil && txnReadsStore(v, r.Txn)
+}
+
+// txnReadsStore reports whether the answer to a transaction may need a record that is not in the cache. The transaction must
+// name single keys only, and have no nested one.
+func txnReadsStore(v *mvcc.View, r *etcdserverpb.TxnRequest) bool {
 	reads := func(op *etcdserverpb.RequestOp) bool {
 		return readsStore(v, op.GetRequestRange(), op.GetRequestPut(), op.GetRequestDeleteRange())
 	}

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -22,10 +23,13 @@ func coldMachineWithCache(t *testing.T) (*Machine, *colddisk.FS) {
 	return m, fs
 }
 
+// foreignID marks a request from a client of another member.
+const foreignID = math.MaxUint64
+
 func mayBlock(t *testing.T, m *Machine, r *request) bool {
 	data, err := r.MarshalVT()
 	require.NoError(t, err)
-	return m.MayBlock(data)
+	return m.MayBlock(data, func(id uint64) bool { return id != foreignID })
 }
 
 func TestMayBlock_OnlyForRecordsThatAreNotCached(t *testing.T) {
@@ -44,6 +48,9 @@ func TestMayBlock_OnlyForRecordsThatAreNotCached(t *testing.T) {
 		require.True(t, mayBlock(t, m, of(cold)), name)
 		require.False(t, mayBlock(t, m, of(cached)), name)
 		require.False(t, mayBlock(t, m, of(absent)), name)
+		foreign := of(cold)
+		foreign.ID = foreignID
+		require.Equal(t, name == "compared value", mayBlock(t, m, foreign), name)
 	}
 	for name, r := range map[string]*request{
 		"put":    {Put: &pb.PutRequest{Key: cold}},

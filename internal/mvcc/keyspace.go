@@ -26,6 +26,8 @@ type Keyspace struct {
 	hashes   hashes
 	turns    chan struct{} // semaphore for lists that read the disk; see turnReader
 
+	updateReads atomic.Bool // see Update.Reading
+
 	shortcuts  shortcuts
 	pageCounts pageCounts
 }
@@ -90,6 +92,13 @@ func (k *Keyspace) load(v *version) ([]byte, error) {
 		k.cache.put(v, kv)
 	}
 	return kv, err
+}
+
+// loadForUpdate is load for the goroutine of the Update.
+func (k *Keyspace) loadForUpdate(v *version) ([]byte, error) {
+	k.updateReads.Store(true)
+	defer k.updateReads.Store(false)
+	return k.load(v)
 }
 
 // aloneBelow is the smallest number of records that is worth a goroutine. loadMany uses two goroutines if at

@@ -199,7 +199,7 @@ func (u *Update) Before(key []byte, room *Room) (record []byte, later *Listing, 
 	case !v.live():
 		return nil, nil, nil
 	case room.take(int64(v.size)):
-		record, err = u.keyspace.load(v)
+		record, err = u.keyspace.loadForUpdate(v)
 		return record, nil, err
 	}
 	return nil, u.replaced([]found{{version: v}}), nil
@@ -222,7 +222,7 @@ func (u *Update) records(list []found, room *Room) (r Records, err error) {
 		}
 	}
 	*room = left
-	if _, err := fill(list, u.keyspace.load, u.ReadAhead()); err != nil {
+	if _, err := fill(list, u.keyspace.loadForUpdate, u.ReadAhead()); err != nil {
 		return r, err
 	}
 	for _, f := range list {

@@ -166,8 +166,13 @@ func (u *Update) view(t tree) *View {
 // Now returns the Update as a view, with the changes of the open entry. It is valid until the
 // next change.
 func (u *Update) Now() *View {
-	return u.view(tree{root: u.keyspace.writer.root, revision: u.Revision()})
+	v := u.view(tree{root: u.keyspace.writer.root, revision: u.Revision()})
+	v.unpublished = true
+	return v
 }
+
+// Reading reports whether the Update, or its view from Now, is reading a record. Any goroutine may call it.
+func (u *Update) Reading() bool { return u.keyspace.updateReads.Load() }
 
 // Get returns the present record of key, or nil if it does not exist.
 func (u *Update) Get(key []byte) ([]byte, error) {
@@ -175,7 +180,7 @@ func (u *Update) Get(key []byte) ([]byte, error) {
 	if !v.live() {
 		return nil, nil
 	}
-	return u.keyspace.load(v)
+	return u.keyspace.loadForUpdate(v)
 }
 
 // Exists reports whether key exists, and returns its lease.

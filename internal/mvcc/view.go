@@ -29,6 +29,16 @@ type View struct {
 	// before, if not 0, hides the versions of Revision from this sub-revision on. Such a view
 	// shows the state within an entry, and the counts of the tree are not valid for it.
 	before uint32
+	// unpublished marks a view from Update.Now.
+	unpublished bool
+}
+
+// load is Keyspace.load. The reads of an unpublished view count for Update.Reading.
+func (v *View) load(ver *version) ([]byte, error) {
+	if v.unpublished {
+		return v.keyspace.loadForUpdate(ver)
+	}
+	return v.keyspace.load(ver)
 }
 
 // at returns the version of a key that a read at rev sees; nil if the key is not live.
@@ -64,10 +74,11 @@ func (v *View) RecordSize(key []byte) int64 {
 	return 0
 }
 
-// Cached reports whether a read of a key needs no file: its record is in the cache, or the key does not exist.
+// Cached reports whether a read of a key needs no file: its record is in the cache, or the key does not exist. The call
+// counts as a use of the record, so the cache seldom evicts it soon afterwards.
 func (v *View) Cached(key []byte) bool {
 	ver := v.get(view(key), v.Revision)
-	return ver == nil || ver.cached.Load() != nil
+	return ver == nil || v.keyspace.cache.get(ver) != nil
 }
 
 // TombstoneBytes returns the size of the records that a delete of a range would write. It is at most InUse. The walk of
@@ -97,7 +108,7 @@ type Result struct {
 // Range answers a request. It may read the disk. Errors: errs.Compacted, errs.FutureRev, errs.InvalidSortOption,
 // ErrStale, or a failure of the store.
 func (v *View) Range(r *etcdserverpb.RangeRequest) (Result, error) {
-	res, _, err := v.read(r, v.keyspace.load, v.ReadAhead())
+	res, _, err := v.read(r, v.load, v.ReadAhead())
 	if err := v.fresh(r.Revision); err != nil {
 		return Result{}, err
 	}
@@ -247,7 +258,7 @@ func (v *View) EachValue(key, end []byte, fn func(value []byte) bool) error {
 			requested = w.visits
 		}
 		var record []byte
-		record, err = v.keyspace.load(f.version)
+		record, err = v.load(f.version)
 		return err == nil && fn(Value(record))
 	})
 	if err != nil {

@@ -23,10 +23,10 @@ const maxLoopBytes = 512 << 10
 
 // mayBlock reports whether the entries may take too long for the loop.
 func (r *Core) mayBlock(entries []*raftpb.Entry) bool {
-	bytes := 0
+	bytes, wanted := 0, r.calls.has
 	return r.c.MayBlock != nil && slices.ContainsFunc(entries, func(e *raftpb.Entry) bool {
 		bytes += len(e.GetData())
-		return bytes > maxLoopBytes || e.GetType() == raftpb.EntryNormal && r.c.MayBlock(e.GetData())
+		return bytes > maxLoopBytes || e.GetType() == raftpb.EntryNormal && r.c.MayBlock(e.GetData(), wanted)
 	})
 }
 

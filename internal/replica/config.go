@@ -55,8 +55,8 @@ type Config struct {
 	FreeMemory func() int64
 	// MayBlock, if set, reports whether applying a request may wait for the disk, or take a time that grows with the size of the
 	// state. The apply stage applies such a request, and each large task, so that the loop keeps sending heartbeats. MayBlock is
-	// called on the loop's goroutine, while neither State.Apply nor State.Install runs. It must not block.
-	MayBlock func(request []byte) bool
+	// called on the loop's goroutine, while neither State.Apply nor State.Install runs. It must not block. wanted is as for State.Apply.
+	MayBlock func(request []byte, wanted func(id uint64) bool) bool
 	// Rest, if set, is called after each millisecond of sweeping. It must not block, and must arrange that resume is
 	// called later, on any goroutine. Until then the loop does not sweep. Without rests the loop never sleeps
 	// during a sweep, and Go's scheduler polls the network only every 10 ms if its other processors are busy, too.
@@ -85,7 +85,7 @@ type State interface {
 	Apply(entries []*raftpb.Entry, wanted func(id uint64) bool, done func(id uint64, result any, err error)) (changes []*raftpb.ConfChange, conf *raftpb.ConfState, err error)
 	// Durable returns an entry up to which all effects survive a power cut. The loop calls it, so it must not wait for the disk.
 	Durable() uint64
-	// Busy reports whether Apply may have to wait for the disk now.
+	// Busy reports whether Apply may have to wait for the disk now. It is also called while Apply runs.
 	Busy() bool
 	// Flush begins to make the applied entries durable; Durable advances when that is done. It
 	// is called when Apply is not running and State is not Busy, and does not block then. An

@@ -11,8 +11,8 @@ type slowDisk struct {
 	leftForAppend, leftForApply int64
 }
 
-// longApply is how many timeouts of a request an apply task may take while the state is not busy. Such a task may wait for a read.
-// More likely it is a very large request, which takes as long on all other members.
+// longApply is how many timeouts of a request an apply task may take while the state is not busy. Such a task most likely
+// has a very large request, which takes as long on all other members.
 const longApply = 10
 
 // Stalled reports whether the loop or one of its stages has waited for the disk for RequestTicks. The member may know its leader,

@@ -76,7 +76,7 @@ func TestStalled_AfterATimeoutWithoutProgress(t *testing.T) {
 		"append stage": {func(f *stepped) { f.core.appends.lastSync = time.Second; f.commit(2, 1) }, 1},
 		"busy state":   {func(f *stepped) { f.busy = true; f.commit(2, 1) }, 1},
 		"large request": {func(f *stepped) {
-			f.core.c.MayBlock = func([]byte) bool { return true }
+			f.core.c.MayBlock = func([]byte, func(uint64) bool) bool { return true }
 			f.commit(2, 1)
 		}, longApply},
 		"install": {func(f *stepped) {

@@ -182,7 +182,7 @@ func TestApplyStage_IsNotOvertakenByTheLoop(t *testing.T) {
 
 func TestApplyStage_SweepsAndFlushesWhileItIsNeverIdle(t *testing.T) {
 	f := newStepped(t)
-	f.core.c.MayBlock = func([]byte) bool { return true }
+	f.core.c.MayBlock = func([]byte, func(uint64) bool) bool { return true }
 	f.commit(1, unflushedBytes+1)
 	f.runStages()
 	f.commit(2, 1)
@@ -272,7 +272,7 @@ func TestUpkeep_DoesNotFlushAStoreThatIsAhead(t *testing.T) {
 
 func TestApplyStage_GetsLargeTasks(t *testing.T) {
 	f := newStepped(t)
-	f.core.c.MayBlock = func([]byte) bool { return false }
+	f.core.c.MayBlock = func([]byte, func(uint64) bool) bool { return false }
 	half := entryOf(1, 1, make([]byte, maxLoopBytes/2))
 	require.False(t, f.core.mayBlock([]*raftpb.Entry{half, half}))
 	require.True(t, f.core.mayBlock([]*raftpb.Entry{half, half, half}))
