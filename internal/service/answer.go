@@ -273,7 +273,9 @@ func (s *Service) replyLater(c *rpc.Call, a *answer, listings []*mvcc.Listing, r
 			return
 		}
 	}
-	if outdated(err) {
+	if c.Finished() {
+		err = context.DeadlineExceeded // the end of the call has released the records
+	} else if outdated(err) {
 		err = errs.Timeout // the write has happened, and a snapshot has replaced the records of its answer
 	}
 	c.FailStatus(status.Convert(toStatus(err)))
