@@ -101,6 +101,7 @@ func (m *Member) newReplica(node *raft.Node, answers *service.Answers, began tim
 		ShortOfMemory:  m.shortOfMemory,
 		FreeMemory:     m.freeMemory,
 		MayBlock:       m.state.MayBlock,
+		RunningRead:    m.state.RunningRead,
 		Rest:           m.restSweep,
 		SlowAppend:     max(c.ElectionTimeout, slowAppend),
 		LongPause:      c.ElectionTimeout,

@@ -141,7 +141,6 @@ func TestSlowDisk_FlushDelaysNoCalls(t *testing.T) {
 }
 
 // A write may need a value from the disk. Meanwhile the raft loop must run, or a leader would send no heartbeats.
-// The state must count as busy, so that such a leader transfers its leadership after the timeout of a request.
 func TestSlowDisk_ReadOfAWriteDoesNotBlockRaft(t *testing.T) {
 	t.Parallel()
 	key := []byte("cold")
@@ -189,13 +188,47 @@ func TestSlowDisk_ReadOfAWriteDoesNotBlockRaft(t *testing.T) {
 				s := m.replica.Status()
 				return s.Commit >= s.Applied+2
 			}, 5*time.Second, time.Millisecond, "the later put is committed")
-			require.True(t, m.state.Busy())
+			require.NotZero(t, m.state.RunningRead())
 			open()
 			require.NoError(t, <-answered)
 			require.NoError(t, <-answered)
-			require.Eventually(t, func() bool { return !m.state.Busy() }, 5*time.Second, time.Millisecond)
+			require.Zero(t, m.state.RunningRead())
 		})
 	}
+}
+
+// The leader still sends heartbeats, so no election replaces it. It must not wait as long as for a very large request.
+func TestSlowDisk_LeaderLeavesIfTheReadOfAWriteHangs(t *testing.T) {
+	t.Parallel()
+	configs := clusterOf(t, 3)
+	members := startAll(t, configs)
+	require.NoError(t, put(t, dial(t, members[leaderOf(t, members)]), "cold", 10))
+	for _, m := range members {
+		_, err := call[etcdserverpb.RangeResponse](t, dial(t, m), "KV/Range", &etcdserverpb.RangeRequest{Key: []byte("cold")})
+		require.NoError(t, err) // the member has applied the put
+	}
+	var disks []*gateFS
+	var envs []environment
+	for i, m := range members {
+		require.NoError(t, m.Close())
+		disks = append(disks, &gateFS{FS: vfs.Default, suffix: segment.Suffix, waited: make(chan struct{}, 1)})
+		envs = append(envs, onDisk(disks[i]))
+	}
+	members = startAllWith(t, configs, envs)
+	i := leaderOf(t, members)
+	conn := dial(t, members[i])
+
+	var client sync.WaitGroup
+	defer client.Wait()
+	disks[i].mu.Lock()
+	defer disks[i].mu.Unlock()
+	client.Go(func() { // the call times out
+		_, _ = call[etcdserverpb.PutResponse](t, conn, "KV/Put", &etcdserverpb.PutRequest{Key: []byte("cold"), PrevKv: true})
+	})
+	timeout := requestTimeout + 2*configs[i].ElectionTimeout
+	require.Eventually(t, func() bool { return members[i].replica.Stalled() && !members[i].leads() }, 6*timeout, 10*time.Millisecond)
+	require.False(t, members[i].replica.Blocked(), "its raft loop runs")
+	require.NoError(t, put(t, dial(t, members[leaderOf(t, members)]), "later", 10))
 }
 
 // A compaction reads records for its hash. While it waits for the disk, writes go on. A comparison of members waits for that

@@ -183,8 +183,11 @@ func (m *Machine) MinTTL() int64 { return m.options.MinTTL }
 // Durable returns an index up to which the effects of entries would survive a power cut. It does not wait for the disk.
 func (m *Machine) Durable() uint64 { return m.store.DurableIndex() }
 
-// Busy reports whether the next Apply may wait for writes to the disk, or the running one is reading a record.
-func (m *Machine) Busy() bool { return m.store.MayStall() || m.keys.Reading() }
+// Busy reports whether the next Apply may wait for writes to the disk.
+func (m *Machine) Busy() bool { return m.store.MayStall() }
+
+// RunningRead returns mvcc.Update.RunningRead. It may run concurrently with Apply, but not with Replace.
+func (m *Machine) RunningRead() uint64 { return m.keys.RunningRead() }
 
 // Flush makes the store write its memory to disk, and does not wait for that.
 func (m *Machine) Flush() error { return m.store.StartFlush() }

@@ -26,7 +26,7 @@ type Keyspace struct {
 	hashes   hashes
 	turns    chan struct{} // semaphore for lists that read the disk; see turnReader
 
-	updateReads atomic.Bool // see Update.Reading
+	updateReads atomic.Uint64 // counts the beginning and the end of each read of the Update, so it is odd during one
 
 	shortcuts  shortcuts
 	pageCounts pageCounts
@@ -96,8 +96,8 @@ func (k *Keyspace) load(v *version) ([]byte, error) {
 
 // loadForUpdate is load for the goroutine of the Update.
 func (k *Keyspace) loadForUpdate(v *version) ([]byte, error) {
-	k.updateReads.Store(true)
-	defer k.updateReads.Store(false)
+	k.updateReads.Add(1)
+	defer k.updateReads.Add(1)
 	return k.load(v)
 }
 

@@ -171,8 +171,14 @@ func (u *Update) Now() *View {
 	return v
 }
 
-// Reading reports whether the Update, or its view from Now, is reading a record. Any goroutine may call it.
-func (u *Update) Reading() bool { return u.keyspace.updateReads.Load() }
+// RunningRead returns a number that identifies the running read of a record by the Update or by its view from Now, or 0 if
+// there is none. Any goroutine may call it.
+func (u *Update) RunningRead() uint64 {
+	if n := u.keyspace.updateReads.Load(); n%2 == 1 {
+		return n
+	}
+	return 0
+}
 
 // Get returns the present record of key, or nil if it does not exist.
 func (u *Update) Get(key []byte) ([]byte, error) {

@@ -33,7 +33,7 @@ type View struct {
 	unpublished bool
 }
 
-// load is Keyspace.load. The reads of an unpublished view count for Update.Reading.
+// load is Keyspace.load. The reads of an unpublished view count for Update.RunningRead.
 func (v *View) load(ver *version) ([]byte, error) {
 	if v.unpublished {
 		return v.keyspace.loadForUpdate(ver)

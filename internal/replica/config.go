@@ -57,6 +57,9 @@ type Config struct {
 	// state. The apply stage applies such a request, and each large task, so that the loop keeps sending heartbeats. MayBlock is
 	// called on the loop's goroutine, while neither State.Apply nor State.Install runs. It must not block. wanted is as for State.Apply.
 	MayBlock func(request []byte, wanted func(id uint64) bool) bool
+	// RunningRead, if set, returns a number that identifies the read for which State.Apply waits, or 0 if there is none. It is
+	// called on the loop's goroutine, while the apply stage has a task. It must not block.
+	RunningRead func() uint64
 	// Rest, if set, is called after each millisecond of sweeping. It must not block, and must arrange that resume is
 	// called later, on any goroutine. Until then the loop does not sweep. Without rests the loop never sleeps
 	// during a sweep, and Go's scheduler polls the network only every 10 ms if its other processors are busy, too.

@@ -6,12 +6,13 @@ import "go.uber.org/zap"
 type slowDisk struct {
 	// The last ticks at which each stage has finished a task, or had none. The install of a snapshot counts as an append.
 	appendMoved, applyMoved int64
-	applyFree               int64 // the last tick at which the state was not busy during an apply task
+	applyFree               int64  // the last tick at which an apply task did not wait for the disk
+	read                    uint64 // the result of Config.RunningRead at the last tick with an apply task
 	// The last transfers of the leadership because of each stage. A new leader counts its election for the apply stage.
 	leftForAppend, leftForApply int64
 }
 
-// longApply is how many timeouts of a request an apply task may take while the state is not busy. Such a task most likely
+// longApply is how many timeouts of a request an apply task may take without waiting for the disk. Such a task most likely
 // has a very large request, which takes as long on all other members.
 const longApply = 10
 
@@ -30,7 +31,7 @@ func (r *Core) checkStages(leads bool) {
 	}
 	if r.applying == 0 {
 		d.applyMoved = r.now
-	} else if !r.c.State.Busy() {
+	} else if !r.readHangs() && !r.c.State.Busy() {
 		d.applyFree = r.now
 	}
 	applyStalled := r.now-max(d.applyMoved, d.applyFree) > limit || r.now-d.applyMoved > longApply*limit
@@ -41,6 +42,18 @@ func (r *Core) checkStages(leads bool) {
 	} else if r.c.SlowAppend > 0 {
 		r.leaveIfSlow(applyStalled)
 	}
+}
+
+// readHangs reports whether the apply stage waits for the same read as at the last tick. A request with many reads may take long
+// on all members, so they do not count together.
+func (r *Core) readHangs() bool {
+	if r.c.RunningRead == nil {
+		return false
+	}
+	d := &r.slowDisk
+	before := d.read
+	d.read = r.c.RunningRead()
+	return d.read != 0 && d.read == before
 }
 
 // leaveIfSlow transfers the leadership if the log or the state waits too long for its disk.

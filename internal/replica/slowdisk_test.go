@@ -68,17 +68,28 @@ func TestLeader_TransfersLeadershipIfItsApplyStageStalls(t *testing.T) {
 }
 
 func TestStalled_AfterATimeoutWithoutProgress(t *testing.T) {
+	var reads uint64
+	staged := func(runningRead func() uint64) func(*stepped) {
+		return func(f *stepped) {
+			f.core.c.MayBlock = func([]byte, func(uint64) bool) bool { return true }
+			f.core.c.RunningRead = runningRead
+			f.commit(2, 1)
+		}
+	}
 	for name, c := range map[string]struct {
 		begin    func(*stepped)
 		timeouts int64
 	}{
-		"loop":         {func(f *stepped) { f.core.Tick() }, 1}, // a tick is missed only when the next one comes
-		"append stage": {func(f *stepped) { f.core.appends.lastSync = time.Second; f.commit(2, 1) }, 1},
-		"busy state":   {func(f *stepped) { f.busy = true; f.commit(2, 1) }, 1},
-		"large request": {func(f *stepped) {
-			f.core.c.MayBlock = func([]byte, func(uint64) bool) bool { return true }
-			f.commit(2, 1)
-		}, longApply},
+		"loop":          {func(f *stepped) { f.core.Tick() }, 1}, // a tick is missed only when the next one comes
+		"append stage":  {func(f *stepped) { f.core.appends.lastSync = time.Second; f.commit(2, 1) }, 1},
+		"busy state":    {func(f *stepped) { f.busy = true; f.commit(2, 1) }, 1},
+		"large request": {staged(func() uint64 { return 0 }), longApply},
+		"many reads":    {staged(func() uint64 { reads++; return reads }), longApply},
+		"one read": {func(f *stepped) {
+			staged(func() uint64 { return 1 })(f)
+			f.core.Tick() // it finds the read
+			require.NoError(t, f.core.Turn())
+		}, 1},
 		"install": {func(f *stepped) {
 			f.receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 				Index: proto.Uint64(9), Term: proto.Uint64(1), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}},
