@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -34,7 +33,6 @@ type pins struct {
 type pin struct {
 	revision int64
 	heavy    bool
-	removed  atomic.Bool // set before the sweep can pass the revision
 }
 
 // add pins a revision. It returns nil if there are too many pins.
@@ -50,7 +48,7 @@ func (p *pins) add(revision int64, heavy bool) *pin {
 	if p.mu.at == nil {
 		p.mu.at = map[*pin]struct{}{}
 	}
-	one := &pin{revision: revision, heavy: heavy}
+	one := &pin{revision, heavy}
 	p.mu.at[one] = struct{}{}
 	return one
 }
@@ -70,11 +68,18 @@ func (p *pins) hold(revision int64) *pin {
 func (p *pins) remove(one *pin) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	one.removed.Store(true)
 	if _, held := p.mu.at[one]; held && one.heavy {
 		p.mu.heavy--
 	}
 	delete(p.mu.at, one)
+}
+
+// has reports whether a pin still holds the sweep back.
+func (p *pins) has(one *pin) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_, held := p.mu.at[one]
+	return held
 }
 
 // below returns the minimum of c and all pinned revisions.
@@ -284,7 +289,7 @@ func (l *Listing) unlessSwept(err error) error {
 		if stale := l.view.fresh(l.request.Revision); stale != nil {
 			return stale
 		}
-	} else if l.pin.removed.Load() {
+	} else if !l.view.keyspace.pins.has(l.pin) {
 		return errs.Timeout
 	}
 	return err
