@@ -56,7 +56,8 @@ func TestDeletedKey_ItsHolderKeepsNoCancelledCallInTheQueue(t *testing.T) {
 		}
 		cancel()
 		require.ErrorIs(t, <-failed, context.Canceled)
-		require.Equal(t, 1, countKeys(t, c, "name/"))
+		// If the write of the key is not answered yet, the call returns before the key is deleted.
+		require.Eventually(t, func() bool { return countKeys(t, c, "name/") == 1 }, 20*time.Second, time.Millisecond)
 	})
 }
 
