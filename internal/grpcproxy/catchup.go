@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // quiet is the time without a response after which a watcher counts as caught up.
@@ -41,7 +39,7 @@ const upstreamBatch = 1000
 // needsProgress reports whether to call askProgress after a response that has not ended the turn. contended means that
 // other watchers wait for a slot. They would wait for quiet behind each watcher that has only old events.
 func (t *turn) needsProgress(r *response, contended bool) bool {
-	last := !r.fragment && len(r.events) < upstreamBatch
+	last := len(r.events) < upstreamBatch
 	return len(r.events) > 0 && (r.header.revision < t.target || contended && last)
 }
 
@@ -86,7 +84,6 @@ func (w *watcher) routineCatchUp(ctx context.Context) {
 			creation.exceeded()
 		}
 		g.mu.Lock()
-		open := w.open
 		switch {
 		case w.gone:
 		case errors.Is(err, errCaughtUp):
@@ -95,11 +92,7 @@ func (w *watcher) routineCatchUp(ctx context.Context) {
 			g.catchUpLocked(w)
 		}
 		g.unlock()
-		switch {
-		case err == nil, errors.Is(err, errCaughtUp), errors.Is(err, errTurnOver), ctx.Err() != nil:
-			return
-		case open:
-			cs.end(errBroken)
+		if err == nil || errors.Is(err, errCaughtUp) || errors.Is(err, errTurnOver) || ctx.Err() != nil {
 			return
 		}
 		if err := r.retry(ctx, err); err != nil {
@@ -151,6 +144,7 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 	if !overflowed && next > 0 && w.stream.queued.Load() > 0 {
 		t.askProgress(up)
 	}
+	j := joiner{space: space(g.p.config.Namespace)}
 	for complete := false; ; { // complete: the last message has ended a response
 		var message raw
 		if complete {
@@ -164,17 +158,19 @@ func (w *watcher) follow(ctx context.Context, creation *answerLimit) error {
 			}
 			return err
 		}
-		r, ok := parseResponse(message, space(g.p.config.Namespace))
-		if !ok {
-			return status.Error(codes.Unavailable, "malformed response of a watch")
+		r, err := j.add(message)
+		if err != nil {
+			return err
 		}
 		g.p.sawRevision(r.header.revision)
 		silent.Stop()
 		creation.heard = true
+		if complete = !r.fragment; !complete {
+			continue
+		}
 		if ended, err := w.receive(&r, &t); ended || err != nil {
 			return err
 		}
-		complete = !r.fragment
 		if t.needsProgress(&r, w.stream.queued.Load() > 0) {
 			t.askProgress(up)
 		}
@@ -192,7 +188,7 @@ func receiveUnlessQuiet(up grpc.ClientStream, message *raw, cancel context.Cance
 	return err
 }
 
-// receive handles a response of the watcher's own stream. It blocks until the client has room for events.
+// receive handles a complete response of the watcher's own stream. It blocks until the client has room for events.
 func (w *watcher) receive(r *response, t *turn) (ended bool, err error) {
 	cs, g := w.stream, w.stream.g
 	if r.created {
@@ -215,7 +211,7 @@ func (w *watcher) receive(r *response, t *turn) (ended bool, err error) {
 		switch {
 		case ended:
 			return true, nil
-		case taken && len(r.events) > 0 && !r.fragment:
+		case taken && len(r.events) > 0:
 			return false, t.outcome(r.header.revision, near, cs.queued.Load() > 0)
 		case taken:
 			return false, nil
@@ -239,16 +235,10 @@ func (g *group) takeLocked(w *watcher, r *response) bool {
 			g.notifyLocked(w, r)
 		}
 	default:
-		room := budget
-		if w.open {
-			room = unlimited
-		}
-		if !g.offerLocked(w.stream, w.id, r.body(), room) {
+		if !g.offerLocked(w.stream, w.id, budget, r.bodies()...) {
 			return false
 		}
-		if w.open = r.fragment; !w.open {
-			w.next = r.last() + 1
-		}
+		w.next = r.last() + 1
 	}
 	return true
 }

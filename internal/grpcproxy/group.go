@@ -202,26 +202,31 @@ const unlimited = math.MaxInt >> 1
 // pushLocked sends a response regardless of the stream's backlog. It is for answers and cancellations: the
 // client's requests bound their number.
 func (g *group) pushLocked(cs *clientStream, id int64, r *response) {
-	g.offerLocked(cs, id, r.body(), unlimited)
+	g.offerLocked(cs, id, unlimited, r.body())
 }
 
 // notifyLocked sends a periodic progress notification. If the stream has no room, the notification is skipped.
 func (g *group) notifyLocked(w *watcher, r *response) {
-	g.offerLocked(w.stream, w.id, r.body(), budget)
+	g.offerLocked(w.stream, w.id, budget, r.body())
 }
 
-// offerLocked queues a response if the stream has room within budget (see rpc.Stream.Offer), and reports success.
+// offerLocked queues a response if the stream has room within budget (see rpc.Stream.Offer), and reports success. bodies
+// are the fragments of the response. Either all of them are queued, or none.
 //
 // If the stream has ended, the response is dropped. The stream stays in the group until its handler returns, and its
 // watchers may have missed events. A progress response would make the client resume after those events.
-func (g *group) offerLocked(cs *clientStream, id int64, body []byte, budget int) bool {
+func (g *group) offerLocked(cs *clientStream, id int64, budget int, bodies ...[]byte) bool {
 	select {
 	case <-cs.ended:
 		return true
 	default:
 	}
-	g.mu.buffer = framed(g.mu.buffer, id, body)
-	ok := cs.rpc.Offer(g.mu.buffer, 1, budget)
+	ok := true
+	for i := 0; ok && i < len(bodies); i++ {
+		g.mu.buffer = framed(g.mu.buffer, id, bodies[i])
+		ok = cs.rpc.Offer(g.mu.buffer, 1, budget)
+		budget = unlimited
+	}
 	if !cs.touched {
 		cs.touched = true
 		g.mu.touched = append(g.mu.touched, cs)

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "etcd.alt/api/etcdserverpb"
-	"etcd.alt/api/mvccpb"
 )
 
 // A progress request waits for a watcher that is not attached to a shared watch. That watcher ends instead.
@@ -100,30 +99,6 @@ func TestWatch_SendsNoProgressAfterARefusedResume(t *testing.T) {
 		s.holdingLock(w, func(g *group, sh *shared) {
 			g.refusedLocked(sh, &response{id: refusedID, created: true, canceled: true})
 			g.progressedLocked(&response{id: refusedID, header: header{revision: scriptHead + 1}})
-		})
-		s.client.requireInterrupted()
-	})
-}
-
-// A resumed watch repeats an incomplete response. The client would join it to the fragments that it already has.
-func TestWatch_RepeatsNoFragmentOnAnInterruptedStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newScripted(t)
-		s.client.ask(&pb.WatchCreateRequest{Key: []byte("k"), Fragment: true})
-		w := s.accept()
-		require.True(t, s.client.next().Created)
-		first := &pb.WatchResponse{WatchId: w.WatchId, Fragment: true,
-			Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Key: w.Key, ModRevision: scriptHead + 1}}}}
-		w.send(scriptHead+1, first)
-		require.True(t, s.client.next().Fragment)
-
-		message, err := first.MarshalVT()
-		require.NoError(t, err)
-		repeated, ok := parseResponse(message, "")
-		require.True(t, ok)
-		s.holdingLock(w, func(g *group, sh *shared) {
-			sh.watchers[0].stream.end(errBroken) // as resume does
-			g.handOutLocked(sh, &repeated)
 		})
 		s.client.requireInterrupted()
 	})

@@ -33,8 +33,9 @@ type response struct {
 
 // event is an encoded field of a response, and the revision of the change in it.
 type event struct {
-	field    []byte
-	revision int64
+	field        []byte
+	revision     int64
+	endsFragment bool // see joiner
 }
 
 // parseResponse decodes a WatchResponse. Its events alias message, unless a namespace has to be
@@ -57,7 +58,7 @@ func parseResponse(message []byte, s space) (r response, ok bool) {
 		case fieldFragment:
 			r.fragment = value != 0
 		case fieldEvents:
-			e := event{whole, revisionOfEvent(bytes)}
+			e := event{field: whole, revision: revisionOfEvent(bytes)}
 			if s != "" {
 				e.field = s.renamed(bytes, whole)
 			}

@@ -27,7 +27,6 @@ type shared struct {
 	last    int64 // the revision of the last delivered event; initially the start revision minus 1
 	reached int64 // all events up to this revision were delivered; progress responses raise it, too
 	events  bool  // last is the revision of an event
-	partial bool  // the last response was a fragment, and more follow
 
 	progressed bool // a watcher got a requested progress response since the member last created the watch
 
@@ -173,7 +172,7 @@ func (g *group) follow(leaderless bool) (err error) {
 	sending.Go(func() { g.out.run(ctx, up) })
 	defer sending.Wait()
 	defer cancel()
-	for {
+	for j := (joiner{space: space(g.p.config.Namespace)}); ; {
 		var message raw
 		if err := up.RecvMsg(&message); err != nil {
 			if errors.Is(context.Cause(ctx), errHangs) {
@@ -187,9 +186,9 @@ func (g *group) follow(leaderless bool) (err error) {
 			}
 			return err
 		}
-		r, ok := parseResponse(message, space(g.p.config.Namespace))
-		if !ok {
-			return status.Error(codes.Unavailable, "malformed response of a watch")
+		r, err := j.add(message)
+		if err != nil {
+			return err
 		}
 		g.p.sawRevision(r.header.revision)
 		if err := g.receive(&r); err != nil {
@@ -201,8 +200,8 @@ func (g *group) follow(leaderless bool) (err error) {
 // errMoreEndpoints ends a shared stream so that the next one requires a leader.
 var errMoreEndpoints = status.Error(codes.Unavailable, "the proxy has more endpoints now")
 
-// errBroken ends a client's stream if a fragmented response cannot be completed, if the member refuses to resume a
-// watch, or if the cluster was restored. The client then resumes after the last events that it has.
+// errBroken ends a client's stream if the member refuses to resume a watch, or if the cluster was restored. The client
+// then resumes after the last events that it has.
 var errBroken = status.Error(codes.Unavailable, "etcdserver: a watch was interrupted")
 
 // resume creates all watches on a new stream. Each starts after the last revision that it has delivered.
@@ -225,14 +224,6 @@ func (g *group) resume() {
 		if sh.created {
 			sh.start = sh.reached + 1
 		}
-		if sh.partial {
-			sh.partial = false
-			for _, w := range sh.watchers {
-				if w.open {
-					w.stream.end(errBroken)
-				}
-			}
-		}
 		g.sendCreateLocked(sh)
 	}
 	g.askAgainLocked()
@@ -248,6 +239,7 @@ func (g *group) receive(r *response) error {
 	}
 	sh := g.mu.byID[r.id]
 	switch {
+	case r.fragment: // its events come again with the last fragment
 	case r.created:
 		if len(g.mu.creating) == 0 || !r.canceled && sh != g.mu.creating[0] {
 			return status.Error(codes.Unavailable, "unexpected response of a watch")
@@ -302,7 +294,7 @@ func (g *group) canceledLocked(w *watcher, r *response) {
 		w.progress = 0
 	}
 	next := max(w.next, w.shared.reached+1, w.progress+1)
-	if r.compacted == 0 || next < r.compacted || w.open {
+	if r.compacted == 0 || next < r.compacted {
 		g.endLocked(w, r)
 		return
 	}
@@ -369,39 +361,31 @@ func (sh *shared) serves(from int64) bool { return sh.last < from && sh.start <=
 // handOutLocked gives events to all watchers of a watch. If a client does not read fast enough, its watcher lags, and
 // catches up by itself later.
 func (g *group) handOutLocked(sh *shared, r *response) {
-	body := r.body()
+	bodies := r.bodies()
 	var lagging []*watcher
 	for _, w := range sh.watchers {
-		own := body
+		own := bodies
 		if r.first() < w.next {
 			cut := r.from(w.next)
 			if len(cut.events) == 0 {
 				continue
 			}
-			own = cut.body()
+			own = cut.bodies()
 		}
-		room := budget
-		if w.open { // the client has earlier fragments, so it must get the rest
-			room = unlimited
-		}
-		if !g.offerLocked(w.stream, w.id, own, room) {
+		if !g.offerLocked(w.stream, w.id, budget, own...) {
 			lagging = append(lagging, w)
-			continue
 		}
-		w.open = r.fragment
 	}
 	g.p.counts.events.Add(float64(len(r.events) * max(len(sh.watchers)-1, 0)))
-	sh.last, sh.events, sh.partial = r.last(), true, r.fragment
-	if !sh.partial {
-		sh.reached = max(sh.reached, sh.last)
-	}
+	sh.last, sh.events = r.last(), true
+	sh.reached = max(sh.reached, sh.last)
 	for _, w := range lagging {
 		w.overflowed = true
 		w.next = max(w.next, r.first()) // the revisions between the last events and these may be compacted
 		g.detachLocked(w)
 		g.catchUpLocked(w)
 	}
-	if !sh.dead && !sh.partial {
+	if !sh.dead {
 		g.uniteLocked(sh)
 	}
 }
@@ -412,7 +396,7 @@ func (g *group) uniteLocked(sh *shared) {
 		return
 	}
 	for _, o := range slices.Clone(g.mu.shared[sh.interest]) {
-		if o == sh || !o.events || o.partial || o.last != sh.last {
+		if o == sh || !o.events || o.last != sh.last {
 			continue
 		}
 		for _, w := range o.watchers {

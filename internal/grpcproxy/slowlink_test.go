@@ -289,11 +289,11 @@ func TestAnswerLimit_StaysRaisedForALargeResponse(t *testing.T) {
 	}
 }
 
-func TestCatchUp_NeedsProgressOnlyAfterACompleteResponseIfOthersWait(t *testing.T) {
+func TestCatchUp_NeedsProgressOnlyAfterTheLastBatchIfOthersWait(t *testing.T) {
 	var one turn
 	r := response{events: make([]event, 1)}
 	require.True(t, one.needsProgress(&r, true))
 	require.False(t, one.needsProgress(&r, false))
-	r.fragment = true
+	r.events = make([]event, upstreamBatch)
 	require.False(t, one.needsProgress(&r, true))
 }

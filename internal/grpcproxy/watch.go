@@ -92,8 +92,8 @@ func (ws *watches) forgetLocked(g *group) {
 
 const (
 	// budget limits the bytes of events and progress notifications queued on a client's stream. If its events do not
-	// fit, a watcher lags and catches up later. A response of any size is accepted if at most half of the budget is used,
-	// or if it continues a fragmented one. controlBytes is extra room for answers to the client's requests. As long as
+	// fit, a watcher lags and catches up later. A response of any size is accepted if at most half of the budget is used.
+	// Only its first fragment must fit. controlBytes is extra room for answers to the client's requests. As long as
 	// the backlog exceeds the sum of both, no request is read.
 	budget, controlBytes = 256 << 10, 64 << 10
 	// mostCatchUps is how many watchers of a client's stream catch up at once. Each has a stream of
@@ -142,7 +142,6 @@ type watcher struct {
 	parked    bool      // answer is held back until earlier create requests are answered
 	unwanted  bool      // the client has cancelled it
 	gone      bool
-	open      bool    // the client has received only some fragments of a response
 	shared    *shared // nil while it is not attached to a shared watch
 	awaited   *shared // has it in shared.gathered; may be nil
 	at        int     // its index in shared.watchers or shared.gathered
