@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"etcd.alt/api/etcdserverpb"
@@ -29,4 +30,33 @@ func (c *Client) AcquireAgain(ctx context.Context, key string) {
 	dropped := &leased{lease: l.mu.lease}
 	l.mu.Unlock()
 	_, _ = l.acquire(ctx, l.c, dropped, &etcdserverpb.RangeRequest{Key: []byte(key)})
+}
+
+// anyStream reports whether f is true of a watch stream.
+func (c *Client) anyStream(f func(*watchStream) bool) bool {
+	c.watches.mu.Lock()
+	defer c.watches.mu.Unlock()
+	for _, streams := range c.watches.mu.streams {
+		if slices.ContainsFunc(streams, f) {
+			return true
+		}
+	}
+	return false
+}
+
+// HasLaggingWatch reports whether the queue of a watch has overflowed.
+func (c *Client) HasLaggingWatch() bool {
+	return c.anyStream(func(s *watchStream) bool {
+		for w := range s.watchers {
+			if w.lagging {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// HasSentProgressRequests reports whether no progress request waits to be sent.
+func (c *Client) HasSentProgressRequests() bool {
+	return !c.anyStream(func(s *watchStream) bool { return s.progress })
 }

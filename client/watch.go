@@ -56,6 +56,9 @@ type WatchChan <-chan WatchResponse
 // it cannot continue, because the history was compacted (errs.Compacted) or a permission is missing, the last
 // response is Canceled and has the error. When ctx ends, the channel is closed.
 //
+// Watch returns before a member has created the watch. Without WithRev, it may therefore miss a write that is made after
+// the call. To prevent that, pass WithCreatedNotify and wait for the first response.
+//
 // Watches with the same outgoing metadata share a stream, up to 1,000 watches per stream. After the token of
 // a stream has ended, new watches get another one. Only the cancellation and the outgoing metadata of ctx reach the member.
 //

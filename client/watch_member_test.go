@@ -2,10 +2,13 @@ package client_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
@@ -104,4 +107,45 @@ func TestWatch_UnreadOneDelaysNoCalls(t *testing.T) {
 			want++
 		}
 	}
+}
+
+// A watch that overflows is canceled at the member, and created again when its queue has been read.
+func TestRequestProgress_IsAnsweredAfterAnOverflow(t *testing.T) {
+	for _, first := range []bool{true, false} {
+		t.Run(fmt.Sprint("before the overflow: ", first), func(t *testing.T) {
+			c, ctx := open(t)
+			for range 30 {
+				_, err := c.Put(ctx, "k", strings.Repeat("x", 100<<10))
+				require.NoError(t, err)
+			}
+			newest, err := c.Put(ctx, "other", "v") // the answer then looks like a late one to an earlier request
+			require.NoError(t, err)
+			w := c.Watch(ctx, "k", client.WithRev(1))
+			if first {
+				c.RequestProgress()
+			}
+			require.Eventually(t, c.HasLaggingWatch, time.Minute, time.Millisecond)
+			if !first {
+				c.RequestProgress()
+				require.Eventually(t, c.HasSentProgressRequests, time.Minute, time.Millisecond)
+			}
+			for {
+				if res := next(t, w); res.IsProgressNotify() {
+					require.Equal(t, newest.Header.Revision, res.Header.Revision)
+					return
+				}
+			}
+		})
+	}
+}
+
+func TestWatch_RequestAboveTheLimitEndsNoOtherWatch(t *testing.T) {
+	c, ctx := open(t)
+	other := c.Watch(ctx, "k", client.WithCreatedNotify())
+	require.True(t, next(t, other).Created)
+	res := next(t, c.Watch(ctx, strings.Repeat("x", 2<<20)))
+	require.Equal(t, codes.ResourceExhausted, status.Code(res.Err()))
+	_, err := c.Put(ctx, "k", "v")
+	require.NoError(t, err)
+	require.Len(t, next(t, other).Events, 1)
 }

@@ -3,6 +3,9 @@ package client
 import (
 	"context"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"etcd.alt/api/etcdserverpb"
 )
 
@@ -15,6 +18,9 @@ const (
 	// responses in transit, and grpc-go allows 16 MiB of them. With maxUnread alone, a slow reader would download each event many times.
 	maxBorrowed = 32 << 20
 )
+
+// createOverhead is the most bytes that a later start revision and the enclosing message add to a create request.
+const createOverhead = 16
 
 // watcher is one watch. Its fields below out are guarded by watches.mu.
 type watcher struct {
@@ -31,6 +37,7 @@ type watcher struct {
 	open    bool         // the member has created it on the present stream
 	created int64        // the revision at which the member created it
 	stale   bool         // a progress request was pending when the create request was sent
+	owed    bool         // progress was requested, and the watch has not got the answer
 	next    int64        // the first revision that was not delivered; 0 while that is not known
 	shown   bool         // the Created response was delivered
 	parts   []*Event     // events of the fragments received so far
@@ -44,6 +51,9 @@ type watcher struct {
 
 func (c *Client) watch(ctx context.Context, r *etcdserverpb.WatchCreateRequest, notify bool) WatchChan {
 	w := &watcher{c: c, ctx: ctx, request: c.enter(r).(*etcdserverpb.WatchCreateRequest), notify: notify, out: make(chan WatchResponse, 1), next: r.StartRevision}
+	if size := w.request.SizeVT() + createOverhead; size > c.config.MaxCallSendMsgSize { // gRPC would end the shared stream
+		return refusedWatch(status.Errorf(codes.ResourceExhausted, "client: the watch request of %d bytes exceeds MaxCallSendMsgSize", size))
+	}
 	c.watches.mu.Lock()
 	defer c.watches.mu.Unlock()
 	s := c.watches.streamForLocked(w)
@@ -202,6 +212,7 @@ func (w *watcher) dequeue() (res WatchResponse, ok bool) {
 	case w.lagging && !over:
 		w.lagging, w.resumed = false, true
 		w.stream.openLocked(w)
+		w.stream.repeatProgressLocked(w)
 	}
 	return res, false // if over is set, cancel or the stream ends the watch
 }

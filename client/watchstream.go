@@ -66,8 +66,7 @@ func (ws *watches) requestProgress() {
 	defer ws.mu.Unlock()
 	for _, streams := range ws.mu.streams {
 		for _, s := range streams {
-			s.progress = true
-			s.wakeSender()
+			s.requestProgressLocked()
 		}
 	}
 }
@@ -78,8 +77,7 @@ func (ws *watches) requestProgressOf(ctx context.Context) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	for _, s := range ws.mu.streams[key] {
-		s.progress = true
-		s.wakeSender()
+		s.requestProgressLocked()
 	}
 }
 
@@ -109,6 +107,22 @@ func (s *watchStream) wakeSender() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
+	}
+}
+
+func (s *watchStream) requestProgressLocked() {
+	for w := range s.watchers {
+		w.owed = true
+	}
+	s.progress = true
+	s.wakeSender()
+}
+
+// repeatProgressLocked requests progress again if w has missed the answer.
+func (s *watchStream) repeatProgressLocked(w *watcher) {
+	if w.owed {
+		s.progress = true
+		s.wakeSender()
 	}
 }
 
@@ -372,9 +386,10 @@ func (s *watchStream) take(res *etcdserverpb.WatchResponse) error {
 		s.asked = false
 		for _, one := range s.byID {
 			if one.isStale(res.Header.GetRevision()) {
+				s.repeatProgressLocked(one)
 				continue
 			}
-			s.moved = true
+			s.moved, one.owed = true, false
 			if err := one.takeLocked(res); err != nil {
 				return err
 			}
