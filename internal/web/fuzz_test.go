@@ -20,11 +20,11 @@ func FuzzRequest(f *testing.F) {
 	} {
 		f.Add([]byte(seed))
 	}
-	m := methodsByRoute()["/v3/kv/txn"]
+	m, decoding := methodsByRoute()["/v3/kv/txn"], newGateway(0).decoding
 	f.Fuzz(func(t *testing.T, body []byte) {
 		const limit = 1 << 12
-		r := newRequests(m, io.NopCloser(bytes.NewReader(body)), limit)
-		b, err := r.next()
+		r := newRequests(m, io.NopCloser(bytes.NewReader(body)), limit, decoding)
+		b, err := r.next(t.Context())
 		if err != nil {
 			return
 		}
@@ -36,8 +36,8 @@ func FuzzRequest(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r = newRequests(m, io.NopCloser(bytes.NewReader(text)), 16*limit)
-		if b, err = r.next(); err != nil {
+		r = newRequests(m, io.NopCloser(bytes.NewReader(text)), 16*limit, decoding)
+		if b, err = r.next(t.Context()); err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
 		if err := again.UnmarshalVT(b); err != nil || !proto.Equal(txn, again) {

@@ -17,8 +17,6 @@ import (
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 
 	"etcd.alt/api/wire"
 	"etcd.alt/internal/rpc"
@@ -36,10 +34,14 @@ type gateway struct {
 	origins    []string                // see Options.Origins
 	maxRequest int
 	memory     *semaphore.Weighted // with the weight allReplies
+	decoding   *semaphore.Weighted // with the weight allElements
 }
 
 func newGateway(maxRequest int) *gateway {
-	return &gateway{methods: methodsByRoute(), maxRequest: maxRequest, memory: semaphore.NewWeighted(allReplies)}
+	return &gateway{
+		methods: methodsByRoute(), maxRequest: maxRequest,
+		memory: semaphore.NewWeighted(allReplies), decoding: semaphore.NewWeighted(allElements),
+	}
 }
 
 // ServeHTTP implements http.Handler.
@@ -78,7 +80,7 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer call.Close()
 	source := &source{ReadCloser: r.Body, call: call}
-	body := newRequests(m, source, int64(g.maxRequest)*bodySlack)
+	body := newRequests(m, source, int64(g.maxRequest)*bodySlack, g.decoding)
 	replies := &replies{call: call, method: m, memory: g.memory}
 	defer replies.release()
 	switch {
@@ -102,6 +104,8 @@ func serveUnary(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall,
 	}
 	header(w)
 	_ = replies.write(w) // the status is sent; the client notices the incomplete JSON
+	// A handler may still run after its reply. If the call were closed before that, it would be recorded as canceled.
+	_ = replies.next(ctx)
 }
 
 func serveStream(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, body *requests, replies *replies) {
@@ -150,7 +154,7 @@ func serveBidi(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, 
 	go func() {
 		defer close(fed)
 		for {
-			req, err := body.next()
+			req, err := body.next(ctx)
 			switch {
 			case errors.Is(err, io.EOF):
 				call.CloseSend()
@@ -217,79 +221,6 @@ func stream(ctx context.Context, w http.ResponseWriter, replies *replies, begin 
 		}
 		http.NewResponseController(w).Flush()
 	}
-}
-
-// largeRequest is the size in JSON above which a request does not leave its buffer to the next one.
-const largeRequest = 64 << 10
-
-// requests converts the JSON values of a body to messages. limit is the maximum size of each value in bytes.
-type requests struct {
-	method      *wire.Method
-	body        io.ReadCloser
-	json        *json.Decoder
-	ahead       []byte // input that an earlier decoder has read but not used
-	limit, left int64
-}
-
-func newRequests(m *wire.Method, body io.ReadCloser, limit int64) *requests {
-	b := &requests{method: m, body: body, limit: limit}
-	b.json = json.NewDecoder(b)
-	return b
-}
-
-// Read reads the body for the decoder.
-func (b *requests) Read(p []byte) (int, error) {
-	if len(b.ahead) > 0 {
-		n := copy(p, b.ahead)
-		if b.ahead = b.ahead[n:]; len(b.ahead) == 0 {
-			b.ahead = nil
-		}
-		return n, nil
-	}
-	if b.left <= 0 {
-		return 0, status.Errorf(codes.ResourceExhausted, "the request is larger than %d bytes", b.limit)
-	}
-	n, err := b.body.Read(p[:min(int64(len(p)), b.left)])
-	b.left -= int64(n)
-	return n, err
-}
-
-// only sends the single request in the body, and closes the sending side of the call. An empty body
-// means an empty message. Input after the first value is ignored.
-func (b *requests) only(call *rpc.LocalCall) error {
-	req, err := b.next()
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	if err := call.Send(req); err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	call.CloseSend()
-	// HTTP/1.1 and WebSockets notice the end of a connection only after the body. A lock must not be granted to a client that has left.
-	_ = b.body.Close()
-	return nil
-}
-
-// next returns the next encoded request, or io.EOF after the last one.
-func (b *requests) next() ([]byte, error) {
-	var raw json.RawMessage
-	b.left = b.limit
-	begin := b.json.InputOffset()
-	if err := b.json.Decode(&raw); err != nil {
-		if _, ours := status.FromError(err); ours || errors.Is(err, io.EOF) {
-			return nil, err
-		}
-		return nil, status.Error(codes.InvalidArgument, err.Error())
-	}
-	if b.json.InputOffset()-begin > largeRequest { // a decoder never shrinks its buffer, and a stream may last for days
-		unused, _ := io.ReadAll(b.json.Buffered()) // it reads from memory
-		b.ahead, b.json = append(unused, b.ahead...), json.NewDecoder(b)
-	}
-	m := b.method.Request.New().Interface()
-	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(raw, m); err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
-	}
-	return proto.Marshal(m)
 }
 
 // header writes the header of a successful reply.

@@ -380,3 +380,27 @@ func TestGateway_AcceptsManyHeadersWithBothProtocols(t *testing.T) {
 		require.Equal(t, http.StatusOK, res.StatusCode, name)
 	}
 }
+
+// The status of a call is its verdict in the audit log, and its label in the metrics.
+func TestUnary_LetsTheHandlerEndAfterItsReply(t *testing.T) {
+	ended := make(chan error, 1)
+	url := serve(t, []rpc.Method{{Path: "/etcdserverpb.KV/Put", Stream: func(ctx context.Context, s *rpc.Stream) error {
+		_, err := s.Recv()
+		if err == nil {
+			err = s.Send(&etcdserverpb.PutResponse{})
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(100 * time.Millisecond):
+		}
+		ended <- errors.Join(err, ctx.Err())
+		return err
+	}}})
+	for name, c := range clients(t) {
+		res, err := c.Post(url+"/v3/kv/put", "application/json", strings.NewReader("{}"))
+		require.NoError(t, err)
+		require.NoError(t, res.Body.Close())
+		require.Equal(t, http.StatusOK, res.StatusCode)
+		require.NoError(t, <-ended, name)
+	}
+}

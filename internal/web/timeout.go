@@ -39,14 +39,14 @@ func withTimeout(r *http.Request) (context.Context, context.CancelFunc, error) {
 func sendInTime(ctx context.Context, w http.ResponseWriter, call *rpc.LocalCall, body *requests) error {
 	deadline, limited := ctx.Deadline()
 	if !limited {
-		return body.only(call)
+		return body.only(ctx, call)
 	}
 	interrupted := make(chan struct{})
 	timer := time.AfterFunc(time.Until(deadline), func() {
 		defer close(interrupted)
 		http.NewResponseController(w).SetReadDeadline(time.Unix(1, 0))
 	})
-	err := body.only(call)
+	err := body.only(ctx, call)
 	if timer.Stop() {
 		return err
 	}

@@ -96,14 +96,14 @@ func TestRequests_LoseNoInputAfterALargeRequest(t *testing.T) {
 	for _, size := range sizes {
 		body.WriteString(`{"name":"` + strings.Repeat("x", size) + `"}`)
 	}
-	b := newRequests(methodsByRoute()["/v3/auth/authenticate"], io.NopCloser(strings.NewReader(body.String())), 2<<20)
+	b := newRequests(methodsByRoute()["/v3/auth/authenticate"], io.NopCloser(strings.NewReader(body.String())), 2<<20, newGateway(0).decoding)
 	for _, size := range sizes {
-		encoded, err := b.next()
+		encoded, err := b.next(t.Context())
 		require.NoError(t, err)
 		var r etcdserverpb.AuthenticateRequest
 		require.NoError(t, r.UnmarshalVT(encoded))
 		require.Equal(t, size, len(r.Name))
 	}
-	_, err := b.next()
+	_, err := b.next(t.Context())
 	require.ErrorIs(t, err, io.EOF)
 }
