@@ -16,12 +16,14 @@ import (
 	"etcd.alt/api/etcdserverpb"
 )
 
-// reasonDuplicate is the cancel reason for a duplicate watch ID. refusedID is the watch ID in refusals, and in answers
-// to progress requests.
+// Cancel reasons of watchers that the proxy refuses.
 const (
 	reasonDuplicate = "mvcc: duplicate watch ID provided on the WatchStream"
-	refusedID       = -1
+	reasonFull      = "etcdserver: this proxy has no room for more watchers"
 )
+
+// refusedID is the watch ID in refusals, and in answers to progress requests.
+const refusedID = -1
 
 // interest has the fields of a request that must be equal for watchers to share a watch.
 type interest struct {
@@ -126,9 +128,12 @@ func (g *group) create(cs *clientStream, r *etcdserverpb.WatchCreateRequest) {
 	defer g.unlock()
 	w := &watcher{stream: cs, id: r.WatchId, next: r.StartRevision, notify: r.ProgressNotify, cancel: func() {}}
 	cs.order = append(cs.order, w)
-	if w.id != 0 && cs.watchers[w.id] != nil {
-		w.answer = &response{header: g.headerLocked(), created: true, canceled: true, reason: reasonDuplicate}
+	refuse := func(reason string) {
+		w.answer = &response{header: g.headerLocked(), created: true, canceled: true, reason: reason}
 		g.answerLocked(cs)
+	}
+	if w.id != 0 && cs.watchers[w.id] != nil {
+		refuse(reasonDuplicate)
 		return
 	}
 	if w.id == 0 {
@@ -146,13 +151,16 @@ func (g *group) create(cs *clientStream, r *etcdserverpb.WatchCreateRequest) {
 		key, end = s.interval(key, end)
 	}
 	if size := len(key) + len(end) + createOverhead; size > g.p.config.MaxSendBytes { // it would end the shared stream
-		w.answer = &response{header: g.headerLocked(), created: true, canceled: true, reason: errs.RequestTooLarge.Error()}
-		g.answerLocked(cs)
+		refuse(errs.RequestTooLarge.Error())
 		return
 	}
 	w.interest = interest{key: string(key), end: string(end), prev: r.PrevKv, fragment: r.Fragment,
 		noPut:    slices.Contains(r.Filters, etcdserverpb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(r.Filters, etcdserverpb.WatchCreateRequest_NODELETE)}
+	if !g.p.watches.reserve(w.interest.size()) {
+		refuse(reasonFull)
+		return
+	}
 	cs.watchers[w.id] = w
 	cs.apart++
 	g.p.counts.watchers.Inc()
@@ -326,6 +334,7 @@ func (g *group) removeLocked(w *watcher) {
 	w.gone = true
 	w.cancel()
 	g.p.counts.watchers.Dec()
+	g.p.watches.free.Add(w.interest.size())
 	if w.shared != nil {
 		g.detachLocked(w)
 	}

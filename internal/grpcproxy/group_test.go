@@ -3,13 +3,16 @@ package grpcproxy
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/etcdserverpb"
 )
 
 // unconnectedGroup returns a group without a stream to a member. Its requests stay in group.out.
 func unconnectedGroup(t *testing.T, p *Proxy) *group {
-	g := newGroup(&Proxy{ctx: t.Context(), config: p.config, counts: p.counts}, &origin{})
+	g := newGroup(&Proxy{ctx: t.Context(), config: p.config, counts: p.counts, watches: p.watches}, &origin{})
 	g.start.Do(func() {})
 	t.Cleanup(g.cancel)
 	return g
@@ -55,4 +58,23 @@ func TestGroup_SendsOneProgressRequestAtATime(t *testing.T) {
 			require.Len(t, g.out.take(), 1)
 		}
 	})
+}
+
+func TestWatch_RefusesAWatcherWithoutRoom(t *testing.T) {
+	r := newRig(t)
+	room := 2 * (&interest{key: "k"}).size()
+	r.p.watches.free.Store(room)
+	s := r.watch("")
+	require.False(t, s.create(watchOf("k")).Canceled)
+	second := s.create(watchOf("k"))
+	require.False(t, second.Canceled)
+	require.Equal(t, reasonFull, s.create(watchOf("k")).CancelReason)
+
+	cancel := &etcdserverpb.WatchCancelRequest{WatchId: second.WatchId}
+	require.NoError(t, s.SendMsg(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CancelRequest{CancelRequest: cancel}}))
+	require.True(t, s.next().Canceled)
+	require.False(t, s.create(watchOf("k")).Canceled)
+
+	require.NoError(t, r.conn.Close())
+	require.Eventually(t, func() bool { return r.p.watches.free.Load() == room }, time.Minute, time.Millisecond)
 }

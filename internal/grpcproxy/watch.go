@@ -18,6 +18,8 @@ import (
 // watches serves Watch.Watch.
 type watches struct {
 	p *Proxy
+	// free is the memory for further watchers, in bytes. A member sees only the shared watches, so its own limit does not apply.
+	free atomic.Int64
 
 	mu struct {
 		sync.Mutex
@@ -28,6 +30,7 @@ type watches struct {
 
 func newWatches(p *Proxy) *watches {
 	w := &watches{p: p}
+	w.free.Store(allWatchers)
 	w.mu.groups = map[identity]*group{}
 	return w
 }
@@ -99,6 +102,8 @@ const (
 	// mostCatchUps is how many watchers of a client's stream catch up at once. Each has a stream of
 	// its own to the member.
 	mostCatchUps = 16
+	// allWatchers limits the bytes of all watchers. Each counts as watcherOverhead and its keys.
+	allWatchers, watcherOverhead = 1 << 30, 512
 )
 
 // clientStream is a client's stream of watchers.
@@ -147,6 +152,18 @@ type watcher struct {
 	at        int     // its index in shared.watchers or shared.gathered
 
 	overflowed bool // it has left a shared watch because the client had no room
+}
+
+// size returns the bytes of a watcher that count against allWatchers.
+func (i *interest) size() int64 { return int64(watcherOverhead + len(i.key) + len(i.end)) }
+
+// reserve subtracts n bytes from ws.free. It returns false if there are not as many.
+func (ws *watches) reserve(n int64) bool {
+	if ws.free.Add(-n) < 0 {
+		ws.free.Add(n)
+		return false
+	}
+	return true
 }
 
 // serve serves a client's stream.
