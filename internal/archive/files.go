@@ -106,23 +106,41 @@ func remove(fs vfs.FS, path string) error {
 // oldestNeeded returns the index in bases of the newest base that is older than the retention, or 0. To
 // tolerate a wrong clock, it skips bases that are dated in the future or earlier than a preceding base.
 func oldestNeeded(bases []base, now time.Time, retention, seen time.Duration) (place int) {
-	var newest, last time.Time
-	for _, b := range bases {
-		if b.made.After(newest) && !b.made.After(now) {
-			newest = b.made
-		}
-	}
-	if next := newest.Add(max(basePause, seen)); now.After(next) {
-		now = next // the clock may be ahead; if not, the rest is pruned later
-	}
+	var last time.Time
+	start := retentionStart(bases, now, retention, seen)
 	for i, b := range bases {
 		if b.made.After(now) || b.made.Before(last) {
 			continue
 		}
-		if b.made.After(now.Add(-retention)) {
+		if b.made.After(start) {
 			break
 		}
 		place, last = i, b.made
 	}
 	return place
+}
+
+// retentionStart returns the time at which the retention period begins. A long time without a base may be a jump of the
+// clock, so it does not count in full:
+//
+//   - The time since the newest base counts for at most basePause, or for seen if that is longer.
+//   - If more than twice basePause lies between two bases, that time counts as basePause.
+func retentionStart(bases []base, now time.Time, retention, seen time.Duration) time.Time {
+	var dates []time.Time
+	for _, b := range bases {
+		if !b.made.After(now) {
+			dates = append(dates, b.made)
+		}
+	}
+	slices.SortFunc(dates, time.Time.Compare)
+	if n := len(dates); n > 0 && now.Sub(dates[n-1]) > max(basePause, seen) {
+		now = dates[n-1].Add(max(basePause, seen))
+	}
+	start := now.Add(-retention)
+	for i := len(dates) - 1; i > 0 && dates[i].After(start); i-- {
+		if dates[i].Sub(dates[i-1]) > 2*basePause {
+			start = dates[i-1].Add(basePause - dates[i].Sub(start))
+		}
+	}
+	return start
 }

@@ -23,7 +23,8 @@ func TestPrune_KeepsTheRetention(t *testing.T) {
 	}{
 		"young":                  {[]time.Time{ago(2), ago(1)}, 0},
 		"old":                    {[]time.Time{ago(5), ago(4), ago(3), ago(1)}, 2},
-		"after a long stop":      {[]time.Time{ago(9), ago(8), ago(0)}, 1},
+		"after a long stop":      {[]time.Time{ago(11), ago(10), ago(9), ago(8), ago(0)}, 1},
+		"a long stop is over":    {[]time.Time{ago(11), ago(10), ago(3), ago(2), ago(1)}, 2},
 		"the clock was behind":   {[]time.Time{ago(2), ago(1), time.Unix(0, 0), ago(0)}, 0},
 		"the clock was ahead":    {[]time.Time{ago(9), ago(-999), ago(4), ago(3), ago(1)}, 3},
 		"the clock is behind":    {[]time.Time{ago(-3), ago(-2), ago(-1)}, 0},
@@ -45,6 +46,40 @@ func TestPrune_KeepsTheRetention(t *testing.T) {
 			require.Equal(t, uint64(100*(c.kept+1)), bases[0].index)
 			require.Equal(t, uint64(100*(c.kept+1)-50), segments[0].first)
 		})
+	}
+}
+
+// The clock jumps ahead and stays wrong. The jump counts as one day, also after bases have got the wrong date. The member
+// restarts before each base, and still deletes one old base a day.
+func TestPrune_AfterABaseWithAWrongDate(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, years := range []int{1, 1000} {
+		h, fs, c := newHistory(t), disk.New(), &clock{time.Unix(1_800_000_000, 0)}
+		o := h.options(fs)
+		o.Now, o.Base, o.Retention = c.now, h.snapshot, 3*day
+		addBase := func() (oldest int64) {
+			h.put(nil)
+			w := NewWriter(o, h.log, uint64(len(h.log)))
+			defer w.Close()
+			require.NoError(t, w.Write())
+			require.NoError(t, w.AddBase(nil))
+			bases, _, err := list(fs, "archive")
+			require.NoError(t, err)
+			return bases[0].revision
+		}
+		for range 4 {
+			c.Time = c.Add(day)
+			require.EqualValues(t, 2, addBase())
+		}
+		c.Time = c.AddDate(years, 0, 0)
+		require.EqualValues(t, 3, addBase())
+		c.Time = c.Add(time.Minute)
+		require.EqualValues(t, 3, addBase(), "the second base after the jump")
+		h.requireRevision(fs, 3)
+		for _, oldest := range []int64{4, 5, 7} { // the bases of the revisions 6 and 7 are of one day
+			c.Time = c.Add(day)
+			require.Equal(t, oldest, addBase())
+		}
 	}
 }
 
