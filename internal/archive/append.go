@@ -2,6 +2,7 @@ package archive
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -80,6 +81,9 @@ func (w *Writer) write(records []record) (n int, err error) {
 		n = fitting(records, segmentBytes)
 	}
 	if w.segment == nil {
+		if w.lacksWritten() { // the next Write resumes at the end of the copy
+			return 0, fmt.Errorf("%s was replaced, and lacks the last entries", w.o.Dir)
+		}
 		h := header{Settings: w.o.Settings, AfterGap: w.afterGap, SetBackFrom: w.setBack}
 		if w.next <= w.lateTo {
 			h.LateTo = w.lateTo

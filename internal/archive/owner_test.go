@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"etcd.alt/test/sim/disk"
 )
@@ -249,6 +251,20 @@ func TestOwner_ContinuesAfterFailedSyncAndRemount(t *testing.T) {
 	}
 }
 
+// copyFolder copies the archive, and returns a function that replaces the archive with that copy.
+func copyFolder(t *testing.T, fs *disk.FS) (replace func()) {
+	names, err := fs.List("archive")
+	require.NoError(t, err)
+	require.NoError(t, fs.MkdirAll("copy", 0o700))
+	for _, name := range names {
+		require.NoError(t, vfs.Copy(fs, "archive/"+name, "copy/"+name))
+	}
+	return func() {
+		require.NoError(t, fs.Rename("archive", "original"))
+		require.NoError(t, fs.Rename("copy", "archive"))
+	}
+}
+
 // The copy names this process as its owner, and lacks the last entries.
 func TestOwner_OfAFolderThatACopyReplaces(t *testing.T) {
 	h, fs, c := newHistory(t), disk.New(), &clock{time.Unix(1_000_000, 0)}
@@ -258,14 +274,7 @@ func TestOwner_OfAFolderThatACopyReplaces(t *testing.T) {
 	require.NoError(t, w.Write())
 	h.base(fs)
 	w.wantBase.Store(false)
-	names, err := fs.List("archive")
-	require.NoError(t, err)
-	require.NoError(t, fs.MkdirAll("copy", 0o700))
-	for _, name := range names {
-		require.NoError(t, vfs.Copy(fs, "archive/"+name, "copy/"+name))
-	}
-	require.NoError(t, fs.Rename("archive", "original"))
-	require.NoError(t, fs.Rename("copy", "archive"))
+	copyFolder(t, fs)()
 	w.Take(h.put(nil))
 	require.NoError(t, w.Write())
 
@@ -276,4 +285,86 @@ func TestOwner_OfAFolderThatACopyReplaces(t *testing.T) {
 	w.Take(h.put(nil))
 	require.NoError(t, w.Write())
 	h.requireRevision(fs, h.machine.View().Keys.Revision)
+}
+
+// The writer has closed its file before the next comparison of sizes, or closes it in the write after the replacement.
+func TestOwner_OfACopyWhileNoFileIsOpen(t *testing.T) {
+	for name, between := range map[string]func(*history, *Writer){
+		"after a base": func(h *history, w *Writer) {
+			w.wantBase.Store(true)
+			require.True(h.t, w.BaseDue())
+			require.NoError(h.t, w.AddBase(nil))
+		},
+		"after a failed write": func(h *history, w *Writer) {
+			w.segment = unsyncable{w.segment}
+			w.Take(h.put(nil))
+			require.ErrorIs(h.t, w.Write(), syscall.EIO)
+		},
+		"after full files": func(h *history, w *Writer) {
+			for range 2 {
+				w.Take(h.put(make([]byte, w.o.SegmentBytes)))
+				require.NoError(h.t, w.Write())
+			}
+		},
+		"before a backlog": func(h *history, w *Writer) {
+			for range 10 {
+				w.Take(h.put(make([]byte, backlogBytes/9)))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, fs, c := newHistory(t), disk.New(), &clock{time.Unix(1_000_000, 0)}
+			logged, lines := observer.New(zap.WarnLevel)
+			o := h.options(fs)
+			o.Now, o.Base, o.SegmentBytes, o.Logger = c.now, h.snapshot, 1000, zap.New(logged)
+			w := NewWriter(o, h.log, 1)
+			defer w.Close()
+			require.NoError(t, w.Write())
+			require.True(t, w.BaseDue())
+			require.NoError(t, w.AddBase(nil))
+			w.Take(h.put(nil))
+			require.NoError(t, w.Write())
+			replace := copyFolder(t, fs)
+			w.Take(h.put(nil))
+			require.NoError(t, w.Write())
+			between(h, w)
+			replace()
+
+			w.Take(h.put(nil))
+			_ = w.Write() // it fails if it finds the copy only when it begins a file
+			require.NoError(t, w.Write())
+			require.True(t, w.BaseDue(), "the copy lacks an entry")
+			require.Equal(t, 1, lines.FilterMessageSnippet("was replaced").Len())
+			require.Equal(t, 1, lines.FilterMessageSnippet("has a gap").Len())
+			require.NoError(t, w.AddBase(nil))
+			h.requireRevision(fs, h.machine.View().Keys.Revision)
+		})
+	}
+}
+
+// A failed write has left a newer file, so the last file that was written without an error can be pruned.
+func TestOwner_KeepsTheFolderAfterAPrune(t *testing.T) {
+	h, fs := newHistory(t), disk.New()
+	logged, lines := observer.New(zap.WarnLevel)
+	o := h.options(fs)
+	o.Logger = zap.New(logged)
+	w := NewWriter(o, h.log, 1)
+	defer w.Close()
+	require.NoError(t, w.Write())
+	require.True(t, w.BaseDue())
+	h.base(fs)
+	fs.Inject(func(op disk.Op, _ string) error {
+		if op == disk.OpSyncDir {
+			return syscall.EIO
+		}
+		return nil
+	})
+	w.Take(h.put(nil))
+	require.ErrorIs(t, w.Write(), syscall.EIO)
+	_, err := fs.Stat(w.path)
+	require.ErrorIs(t, err, os.ErrNotExist)
+	fs.Inject(nil)
+	require.NoError(t, w.Write())
+	require.Empty(t, lines.All())
+	h.requireRevision(fs, 2)
 }

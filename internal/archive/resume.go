@@ -27,7 +27,7 @@ func (w *Writer) own() error {
 		w.o.Logger.Warn("the folder of the archive was replaced, or used by another process", zap.String("dir", w.o.Dir))
 		w.endSegment()
 		w.log = newChecksums(w.possibleEnds())
-		w.applied, w.next = w.next-1, 0
+		w.applied, w.next, w.path = w.next-1, 0, ""
 	}
 	if w.foreign != "" {
 		bases, segments, err := list(w.o.FS, w.o.Dir)
@@ -45,10 +45,13 @@ func (w *Writer) own() error {
 	return w.owner.take()
 }
 
-// detached reports whether the name of the open file of entries leads to another file, or to none. That is the case if a copy
-// has replaced the folder. The copy has the same ownerFile. detached compares the sizes, once per beatPause.
+// detached reports whether a copy has replaced the folder. The copy has the same ownerFile. If a file of entries is open,
+// its name then leads to another file, or to none; detached compares the sizes, once per beatPause.
 func (w *Writer) detached() bool {
-	if since := w.looked.Sub(w.compared); w.segment == nil || since >= 0 && since < beatPause {
+	if w.segment == nil {
+		return w.lacksWritten()
+	}
+	if since := w.looked.Sub(w.compared); since >= 0 && since < beatPause {
 		return false
 	}
 	w.compared = w.looked
@@ -58,6 +61,20 @@ func (w *Writer) detached() bool {
 	}
 	named, err := w.o.FS.Stat(w.path)
 	return errors.Is(err, iofs.ErrNotExist) || err == nil && named.Size() != open.Size()
+}
+
+// lacksWritten reports whether the folder lacks entries that were written to the last file. A failed write may have made
+// that file longer. It may also have left a newer file, which lets prune delete the last one.
+func (w *Writer) lacksWritten() bool {
+	if w.path == "" {
+		return false
+	}
+	named, err := w.o.FS.Stat(w.path)
+	if !errors.Is(err, iofs.ErrNotExist) {
+		return err == nil && named.Size() < int64(w.written)
+	}
+	_, segments, err := list(w.o.FS, w.o.Dir)
+	return err == nil && (len(segments) == 0 || segments[len(segments)-1].name < w.o.FS.PathBase(w.path))
 }
 
 // possibleEnds returns the successive entries with which the archive may end: the newest one that was written, and the

@@ -92,7 +92,7 @@ type Writer struct {
 	setBack  time.Time     // header.SetBackFrom of the next file
 	pruned   time.Time     // when makeRoom last pruned
 	segment  vfs.File
-	path     string // of the segment
+	path     string // of the segment, also after it was closed; "" if none was begun in this folder
 	buffer   []byte // reused by encode
 	written  int    // bytes of the segment
 	afterGap bool   // entries are missing before next
