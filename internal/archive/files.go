@@ -11,8 +11,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// partSuffix is the end of the name of a file that is not complete.
-const partSuffix = ".part"
+const (
+	// partSuffix is the end of the name of a file that is not complete.
+	partSuffix = ".part"
+	// damagedSuffix is the end of the name of a file of entries that inspect has taken out of the archive.
+	damagedSuffix = ".damaged"
+)
 
 // base is a snapshot of the state in the folder.
 type base struct {

@@ -203,7 +203,8 @@ func (w *Writer) removeIncomplete() error {
 	return nil
 }
 
-// inspect reads the end of the archive, and deletes files that are not complete.
+// inspect reads the end of the archive, and deletes files that are not complete. It skips a file with a damaged first
+// line, and renames that file if no intact record follows it.
 func (w *Writer) inspect() (*inspected, error) {
 	if err := w.removeIncomplete(); err != nil {
 		return nil, err
@@ -213,12 +214,22 @@ func (w *Writer) inspect() (*inspected, error) {
 		return nil, err
 	}
 	a := &inspected{last: lastFile(bases, segments), bases: bases}
-	for _, s := range slices.Backward(segments) {
+	for i, s := range slices.Backward(segments) {
 		old := len(bases) > 0 && s.first <= bases[len(bases)-1].index
 		if old && a.tail != nil {
 			break // a gap before the newest base does not count, and there may be thousands of files
 		}
-		r, err := openSegment(w.o.FS, w.o.FS.PathJoin(w.o.Dir, s.name))
+		path := w.o.FS.PathJoin(w.o.Dir, s.name)
+		r, err := openSegment(w.o.FS, path)
+		if errors.Is(err, errDamagedHeader) {
+			w.o.Logger.Warn("skipping a damaged file of the archive", zap.String("path", path), zap.Error(err))
+			if a.tail != nil { // the file stays, so that each start finds the gap until a base covers it
+				a.gap = max(a.gap, segments[i+1].first)
+			} else if err := w.o.FS.Rename(path, path+damagedSuffix); err != nil { // new files may overlap it
+				return nil, err
+			}
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -128,6 +128,101 @@ func TestResume_KeepsADamagedFile(t *testing.T) {
 	}
 }
 
+// fileForEachEntry returns a closed archive with a base of entry 1, and a file for each of the entries 1 to 4.
+func fileForEachEntry(t *testing.T) (*history, *disk.FS, Options) {
+	h, fs := newHistory(t), disk.New()
+	o := h.options(fs)
+	o.Base, o.SegmentBytes = h.snapshot, 1
+	w := NewWriter(o, h.log, 1)
+	defer w.Close()
+	require.NoError(t, w.Write())
+	require.NoError(t, w.AddBase(nil))
+	for range 3 {
+		w.Take(h.put(nil))
+		require.NoError(t, w.Write())
+	}
+	return h, fs, o
+}
+
+// The member's log no longer has the entries of the damaged file.
+func TestResume_SkipsAFileWithADamagedFirstLine(t *testing.T) {
+	for name, c := range map[string]struct {
+		file   uint64
+		offset int
+		kept   string // the suffix of the damaged file afterwards
+	}{
+		"the format of the last file":     {4, 0, ".damaged"},
+		"the settings of the last file":   {4, len(format), ".damaged"},
+		"the format of an earlier file":   {3, 0, ""},
+		"the settings of an earlier file": {3, len(format), ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, fs, o := fileForEachEntry(t)
+			path := "archive/" + segmentName(c.file)
+			require.NoError(t, fs.Flip(path, int64(c.offset), 1))
+			damaged, err := fs.ReadFile(path)
+			require.NoError(t, err)
+			w := NewWriter(o, nil, 4)
+			require.NoError(t, w.Write())
+			require.True(t, w.BaseDue())
+			w.Close()
+
+			w = NewWriter(o, nil, 4)
+			defer w.Close()
+			require.NoError(t, w.Write())
+			require.True(t, w.BaseDue(), "the member has ended before the base was made")
+			require.NoError(t, w.AddBase(nil))
+			w.Take(h.put(nil))
+			require.NoError(t, w.Write())
+			for _, revision := range []int64{2, 4, 5} {
+				h.requireRevision(fs, revision)
+			}
+			kept, err := fs.ReadFile(path + c.kept)
+			require.NoError(t, err)
+			require.Equal(t, damaged, kept)
+		})
+	}
+}
+
+func TestResume_RewritesADamagedLastFileFromTheLog(t *testing.T) {
+	h, fs, o := fileForEachEntry(t)
+	require.NoError(t, fs.Flip("archive/"+segmentName(4), 0, 1))
+	w := NewWriter(o, h.log, 4)
+	defer w.Close()
+	require.NoError(t, w.Write())
+	require.False(t, w.BaseDue())
+	h.requireRevision(fs, 4)
+}
+
+func TestResume_RefusesAFileOfAnotherVersion(t *testing.T) {
+	h, fs, o := fileForEachEntry(t)
+	path := "archive/" + segmentName(4)
+	require.NoError(t, fs.WriteFile(path, []byte("etcd-archive-2 {}\n")))
+	w := NewWriter(o, h.log, 4)
+	defer w.Close()
+	err := w.Write()
+	require.ErrorContains(t, err, path+": it has version 2 of the format")
+	require.ErrorContains(t, err, "move the file away")
+	require.NoError(t, fs.Remove(path))
+	require.NoError(t, w.Write())
+}
+
+func TestResume_KeepsAFileAfterAFailedReadOfItsFirstLine(t *testing.T) {
+	h, fs, o := fileForEachEntry(t)
+	fs.Inject(func(op disk.Op, path string) error {
+		if op == disk.OpRead && strings.HasSuffix(path, segmentName(4)) {
+			return syscall.EIO
+		}
+		return nil
+	})
+	w := NewWriter(o, nil, 4)
+	defer w.Close()
+	require.ErrorIs(t, w.Write(), syscall.EIO)
+	fs.Inject(nil)
+	require.NoError(t, w.Write())
+	h.requireRevision(fs, 4)
+}
+
 // An interrupted copy of an archive has all bases, and only the first files of entries.
 func TestRestore_RefusesMissingEntriesBeforeALaterBase(t *testing.T) {
 	h, fs, first := newHistory(t), disk.New(), time.Now().Add(-time.Hour)

@@ -29,6 +29,9 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// errDamagedHeader is returned for a first line that is invalid, and names no later version of the format.
+var errDamagedHeader = errors.New("its first line is damaged")
+
 // Settings has the settings that influence the result of entries. They must be the same when the
 // entries are applied again.
 type Settings struct {
@@ -117,10 +120,14 @@ func (r *segmentReader) begin() error {
 		return err
 	}
 	text, ok := strings.CutPrefix(string(line), format)
-	if err != nil || !ok {
-		return errors.New("it does not begin as an archive of this version does")
+	if err == nil && ok && json.Unmarshal([]byte(text), &r.header) == nil {
+		return nil
 	}
-	return json.Unmarshal([]byte(text), &r.header)
+	var version uint
+	if _, err := fmt.Sscanf(string(line), "etcd-archive-%d", &version); err == nil && version > 1 {
+		return fmt.Errorf("it has version %d of the format: use a program that reads it, or move the file away", version)
+	}
+	return errDamagedHeader
 }
 
 // next returns the next record, or io.EOF after the last intact one.
