@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
@@ -135,6 +136,32 @@ func TestOwner_OfADeadMachine(t *testing.T) {
 	require.NoError(t, w.Write())
 	w.Close()
 	require.NoError(t, start("third").Write())
+}
+
+// The queue overflows while the new process waits for the silence of the old one. The gap includes the entry from before
+// the crash, and the member's log may delete that entry.
+func TestOwner_OfADeadMachineWithAFullQueue(t *testing.T) {
+	h, fs, c := newHistory(t), disk.New(), &clock{time.Unix(1_000_000, 0)}
+	o := h.options(fs)
+	o.Now = c.now
+	require.NoError(t, NewWriter(o, h.log, 1).Write())
+	h.base(fs)
+	h.put(nil)
+	fs = fs.KillImage()
+	o.FS, o.Owner = fs, Owner{ID: "second", Boot: "second"}
+	w := NewWriter(o, h.log, 2)
+	defer w.Close()
+	require.ErrorContains(t, w.Write(), "was not released")
+	w.Take([]*raftpb.Entry{{Index: new(uint64(3)), Data: make([]byte, maxWaiting-entryBytes)}})
+	w.Take([]*raftpb.Entry{{Index: new(uint64(4))}})
+	require.EqualValues(t, 3, w.Retained())
+	c.Time = c.Add(silence)
+	require.NoError(t, w.Write())
+	require.True(t, w.BaseDue())
+	_, err := Restore(fs, "archive", Moment{Revision: 2}, "scratch", io.Discard)
+	var gap *GapError
+	require.ErrorAs(t, err, &gap)
+	require.Equal(t, [2]uint64{2, 3}, [2]uint64{gap.From, gap.To})
 }
 
 // The power was cut, and the archive is on a disk of this machine. No other machine can write there, so the archive goes on at
