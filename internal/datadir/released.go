@@ -175,7 +175,8 @@ func (d *directory) endReleasedBootstrap(old *directory) error {
 		return fmt.Errorf("--data-dir %s: %s is not empty but %s is missing: the data is incomplete", d.path, firstStore, currentFile)
 	}
 	if log == old.file(releasedLog) || log == d.log {
-		if err := wal.Clear(d.fs, log); err != nil {
+		old.log = log
+		if err := old.clearUnusedLog(); err != nil {
 			return err
 		}
 	}
@@ -183,4 +184,18 @@ func (d *directory) endReleasedBootstrap(old *directory) error {
 		return wrap(err)
 	}
 	return old.clearBootstrap()
+}
+
+// clearUnusedLog deletes the log of an interrupted first start. It refuses a log that another data directory has taken over.
+func (d *directory) clearUnusedLog() error {
+	if err := d.lockLog(); err != nil {
+		return err
+	}
+	if d.unlockLog != nil {
+		defer d.unlockLog()
+	}
+	if err := d.refuseUsedLog(); err != nil {
+		return err
+	}
+	return wal.Clear(d.fs, d.log)
 }
