@@ -192,7 +192,7 @@ func (d *directory) beginBootstrap() error {
 		return d.errStrayLog()
 	}
 	if usual := d.file(logDir); interrupted && log == usual && d.log != usual { // refuseSecondLog would find that log
-		if err := errors.Join(wal.Clear(d.fs, usual), d.syncDir(usual)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := d.clearLog(usual); err != nil {
 			return err
 		}
 	}
@@ -218,10 +218,18 @@ func (d *directory) beginBootstrap() error {
 	if err := d.fs.RemoveAll(d.file(firstStore)); err != nil {
 		return wrap(err)
 	}
-	if err := wal.Clear(d.fs, d.log); err != nil {
+	return d.clearLog(d.log)
+}
+
+// clearLog deletes the files of the log in dir, durably. A missing directory is not an error.
+func (d *directory) clearLog(dir string) error {
+	if err := wal.Clear(d.fs, dir); err != nil {
 		return err
 	}
-	return d.syncDir(d.log)
+	if err := d.syncDir(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // note reads a file that names the directory of a log. The first result reports whether the file exists.

@@ -186,7 +186,7 @@ func (d *directory) endReleasedBootstrap(old *directory) error {
 	return old.clearBootstrap()
 }
 
-// clearUnusedLog deletes the log of an interrupted first start. It refuses a log that another data directory has taken over.
+// clearUnusedLog deletes the log of an interrupted first start, durably. It refuses a log that another data directory has taken over.
 func (d *directory) clearUnusedLog() error {
 	if err := d.lockLog(); err != nil {
 		return err
@@ -197,5 +197,5 @@ func (d *directory) clearUnusedLog() error {
 	if err := d.refuseUsedLog(); err != nil {
 		return err
 	}
-	return wal.Clear(d.fs, d.log)
+	return d.clearLog(d.log)
 }

@@ -12,6 +12,7 @@ import (
 
 	"etcd.alt/internal/member"
 	"etcd.alt/internal/wal"
+	"etcd.alt/test/sim/disk"
 )
 
 // An operator has moved a part of the data to another disk. A relative link to it would dangle in the new layout.
@@ -48,5 +49,37 @@ func TestOpen_KeepsTheLinksOfAReleasedDirectoryValid(t *testing.T) {
 				require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 			}
 		})
+	}
+}
+
+// A first start of the first release was interrupted, and the next start fails at any call. The start after that succeeds.
+func TestOpen_EndOfAReleasedBootstrapFailsAnywhere(t *testing.T) {
+	for log, flag := range map[string]string{"data/" + releasedLog: "", "elsewhere": "elsewhere"} {
+		interrupted := disk.New()
+		old := &directory{fs: interrupted, home: "data"}
+		require.NoError(t, errors.Join(interrupted.MkdirAll(old.file(firstStore), 0o700), old.syncAncestors(old.home)))
+		require.NoError(t, old.write(old.file(bootstrappingFile), log+"\n"))
+		require.NoError(t, old.write(old.file(firstStore+"/file"), "content"))
+		require.NoError(t, makeLog(wal.Options{FS: interrupted, Dir: log, Salt: 1, SegmentBytes: 16 << 10}, nil))
+		open := func(fs *disk.FS) (*Data, error) {
+			o := faultyOptions(fs, 1)
+			o.Log = flag
+			return Open(o)
+		}
+		for calls, failed := 0, true; failed; calls++ {
+			fs := interrupted.KillImage()
+			hit := failFrom(fs, calls, true)
+			d, err := open(fs)
+			failed = hit()
+			if err == nil {
+				require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+			}
+			lives(fs, calls, func(fs *disk.FS) {
+				d, err := open(fs)
+				require.NoError(t, err, "log in %s, after %d calls", log, calls)
+				require.Len(t, d.Recovered.Entries, 2, "log in %s, after %d calls", log, calls)
+				require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+			})
+		}
 	}
 }
