@@ -84,7 +84,7 @@ func workBeside(t *testing.T, commits, syncs time.Duration) {
 	})
 	work(0, h.flush)
 	work(3*syncs, func() error { // the next flush writes records by then
-		err := s.adoptAll(t.Context().Err, nil)
+		err := s.adoptAll(t.Context(), t.Context().Err, nil)
 		if err == nil {
 			_, err = s.records.Rewrite(segment.Gap{}, s.neededRecords, nil)
 		}

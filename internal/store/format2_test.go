@@ -1,9 +1,11 @@
 package store
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -321,6 +323,25 @@ func TestFormat2_AStoppedMoveLosesNoRecord(t *testing.T) {
 	_, err := s.adopt(s.tidying.stop)
 	require.ErrorIs(t, err, errStopped)
 	require.Equal(t, []string{"1/0=a", "1/1=b", "1/2=c"}, scan(t, s.Records(Revision{}, Revision{})))
+}
+
+// A stop of the member cancels a defragmentation, and waits for its end before it closes the store.
+func TestFormat2_DefragmentStopsWaitingForTheMoveWhenCancelled(t *testing.T) {
+	var s *Store
+	moving := make(chan struct{})
+	s = openUnmoved(t, Options{FS: disk.New(), Dir: testDir, Pace: func() func() {
+		return sync.OnceFunc(func() {
+			close(moving)
+			<-s.tidying.ended
+		})
+	}}, 3)
+	defer s.Close()
+	s.Counted()
+	<-moving
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	require.ErrorIs(t, returns(t, func() error { return s.Defragment(ctx, nil) }), context.DeadlineExceeded)
+	require.NoError(t, s.alive())
 }
 
 // In a segment, the record would count as needed.

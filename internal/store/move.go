@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"fmt"
 
 	"etcd.alt/internal/segment"
@@ -19,9 +20,14 @@ func (s *Store) checkSpaceForMove() error {
 }
 
 // adoptAll moves all records of format 2 into segments. It calls check before each portion, and ends with its error.
-func (s *Store) adoptAll(check func() error, rest func()) error {
-	s.tidying.one.Lock()
-	defer s.tidying.one.Unlock()
+// If another call is running, adoptAll blocks until that call or ctx has ended.
+func (s *Store) adoptAll(ctx context.Context, check func() error, rest func()) error {
+	select {
+	case s.tidying.moving <- struct{}{}:
+		defer func() { <-s.tidying.moving }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	if !s.inEngine.Load() || s.opts.InEngine {
 		return nil
 	}

@@ -245,7 +245,7 @@ func (s *Store) neededRecords(from, to int64, fn func(Revision) error) error {
 func (s *Store) tidy() error {
 	rest := s.opts.Pace()
 	var gap segment.Gap
-	unmoved := s.adoptAll(s.checkSpaceForMove, rest)
+	unmoved := s.adoptAll(context.Background(), s.checkSpaceForMove, rest)
 	if errors.Is(unmoved, segment.ErrNotReplaced) { // the garbage in segments may hold the room that the move needs
 		c := s.cursor([]byte{recordPrefix}, []byte{recordEnd}, false)
 		first, last, _, err := c.ends()
@@ -282,7 +282,7 @@ func (s *Store) defragmentRecords(ctx context.Context, room func(bytes int64) er
 		return err
 	}
 	var refused error // the error of room
-	err := errors.Join(s.adoptAll(ctx.Err, nil), s.records.Seal())
+	err := errors.Join(s.adoptAll(ctx, ctx.Err, nil), s.records.Seal())
 	needed := func(from, to int64, fn func(Revision) error) error {
 		return s.neededRecords(from, to, func(r Revision) error {
 			if err := ctx.Err(); err != nil {

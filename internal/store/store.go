@@ -69,6 +69,7 @@ func Open(o Options) (*Store, error) {
 	})
 	s.death.signal, s.failed = make(chan struct{}), make(chan struct{})
 	s.users.idle = make(chan struct{})
+	s.tidying.moving = make(chan struct{}, 1)
 	opened := make(chan error, 1)
 	go func() { opened <- s.open() }()
 	var err error

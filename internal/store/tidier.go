@@ -14,10 +14,10 @@ type tidier struct {
 	ended   chan struct{}
 	once    sync.Once
 	running sync.WaitGroup
-	one     sync.Mutex  // held by adoptAll
-	due     atomic.Bool // records were deleted since the last Reclaim
-	failed  atomic.Bool // a new segment could not be written since the last RetryReclaim
-	counted atomic.Bool // all records are counted; before that the garbage is not known
+	moving  chan struct{} // has an element while adoptAll runs
+	due     atomic.Bool   // records were deleted since the last Reclaim
+	failed  atomic.Bool   // a new segment could not be written since the last RetryReclaim
+	counted atomic.Bool   // all records are counted; before that the garbage is not known
 
 	moveWaits bool // the last run ended with errNoRoomForMove
 }
