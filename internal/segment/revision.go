@@ -24,3 +24,6 @@ type Record struct {
 	Tombstone bool
 	Value     []byte
 }
+
+// Bytes returns the size of the record in a segment, including its header.
+func (r *Record) Bytes() int64 { return recordBytes + int64(len(r.Value)) }

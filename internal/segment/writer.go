@@ -42,7 +42,7 @@ func create(fs vfs.FS, path string, from, to int64) (*writer, error) {
 
 // room reports whether the segment can take a record.
 func (w *writer) room(r *Record) bool {
-	return r.Revision.Main-w.from <= Span && w.at+recordBytes+int64(len(r.Value)) <= maxOffset-int64(entryBytes*len(w.entries))
+	return r.Revision.Main-w.from <= Span && w.at+r.Bytes() <= maxOffset-int64(entryBytes*len(w.entries))
 }
 
 // add appends a record to the segment.

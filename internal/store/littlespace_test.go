@@ -50,6 +50,27 @@ func TestFormat2_MoveDoesNotFillTheDisk(t *testing.T) {
 	require.Equal(t, want, scan(t, s.Records(Revision{}, Revision{})))
 }
 
+// The values fit on the disk, but not with the headers of their records.
+func TestFormat2_MoveOfSmallRecordsDoesNotFillTheDisk(t *testing.T) {
+	const records, valueBytes = 10_000, 16
+	fs := disk.New()
+	s, err := Open(Options{FS: fs, Dir: testDir, DisableAutomaticCompactions: true, InEngine: true})
+	require.NoError(t, err)
+	b := s.NewBatch()
+	for main := int64(1); main <= records; main++ {
+		b.SetRecord(Revision{Main: main}, false, make([]byte, valueBytes), nil)
+	}
+	require.NoError(t, errors.Join(b.Commit(), s.Close()))
+	s = open(t, fs)
+	defer s.Close()
+
+	fs.SetCapacity(fs.Used() + records*valueBytes*3/2)
+	require.ErrorIs(t, s.tidy(), errNoRoomForMove)
+	fs.SetCapacity(fs.Used() + records*valueBytes*3)
+	require.NoError(t, s.tidy())
+	require.False(t, s.inEngine.Load())
+}
+
 // errorCounter is a Logger that counts errors.
 type errorCounter struct{ atomic.Int32 }
 

@@ -75,10 +75,11 @@ func (s *Store) adopt(rest func()) (more bool, err error) {
 				return 0, s.reader.cause(err)
 			}
 			last = c.revision.Main
-			if bytes += int64(len(value)); bytes > room { // a full disk would end the member
+			record := &segment.Record{Revision: c.revision, Tombstone: c.tombstone, Value: value}
+			if bytes += record.Bytes(); bytes > room { // a full disk would end the member
 				return 0, errNoRoomForMove
 			}
-			if err := add(&segment.Record{Revision: c.revision, Tombstone: c.tombstone, Value: value}); err != nil {
+			if err := add(record); err != nil {
 				return 0, err
 			}
 			to = Revision{Main: last + 1}
