@@ -3,10 +3,8 @@ package segment
 import "slices"
 
 // Adopt writes a segment with records from outside the log. fill adds them, in their order, and returns the exclusive upper bound of their
-// main revisions. The segment is durable when Adopt returns.
+// main revisions. The segment is durable when Adopt returns. If records may be dropped meanwhile, call BeginAdopt first.
 func (l *Log) Adopt(from int64, fill func(add func(*Record) error) (to int64, err error)) error {
-	l.adopting(true)
-	defer l.adopting(false)
 	l.rewriting.Lock()
 	defer l.rewriting.Unlock()
 	return l.replace(nil, from, fill)
@@ -30,8 +28,13 @@ func (l *Log) DeleteUnneeded(rest func()) error {
 	return l.clean(rest)
 }
 
-// adopting records whether an Adopt is running. While it runs, Drop may be called for records that are not
-// in a segment yet.
+// BeginAdopt makes Drop remember records that are not in a segment yet. Call it before the records for an Adopt are read,
+// and call end after the Adopt. end counts the remembered records as garbage of the new segment.
+func (l *Log) BeginAdopt() (end func()) {
+	l.adopting(true)
+	return func() { l.adopting(false) }
+}
+
 func (l *Log) adopting(runs bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

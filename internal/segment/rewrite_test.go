@@ -146,6 +146,7 @@ func TestLog_AdoptCountsWhatIsDroppedMeanwhile(t *testing.T) {
 	old := r.needed
 	r.log = New(r.options())
 	r.log.Counted()
+	end := r.log.BeginAdopt()
 	require.NoError(t, r.log.Adopt(old[0].Revision.Main, func(add func(*Record) error) (int64, error) {
 		for i := range old {
 			if err := add(&old[i]); err != nil {
@@ -156,6 +157,7 @@ func TestLog_AdoptCountsWhatIsDroppedMeanwhile(t *testing.T) {
 		r.drop(1)
 		return r.main + 1, nil
 	}))
+	end()
 	more, err := r.log.Rewrite(Gap{}, r.walk, nil)
 	require.NoError(t, err)
 	require.True(t, more)

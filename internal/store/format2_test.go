@@ -356,6 +356,25 @@ func TestFormat2_ADeletedRecordDoesNotMove(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotFound)
 }
 
+// The cursor of the move still has a record that is deleted after the cursor was opened. That record is garbage in the segment.
+func TestFormat2_MoveCountsARecordDeletedAtItsBeginningAsGarbage(t *testing.T) {
+	s := openUnmoved(t, Options{FS: disk.New(), Dir: testDir, DisableAutomaticCompactions: true}, 2)
+	defer s.Close()
+	s.records.Counted()
+	alive := s.reader.alive
+	s.reader.alive = func() error { // the first step of the cursor calls it
+		s.reader.alive = alive
+		b := s.NewBatch()
+		b.DeleteRecord(Revision{Main: 1}, false, 100_000)
+		return b.Commit()
+	}
+	_, err := s.adopt(nil)
+	require.NoError(t, err)
+	require.Greater(t, s.records.Bytes(), int64(200_000))
+	require.NoError(t, s.Defragment(t.Context(), nil))
+	require.Less(t, s.records.Bytes(), int64(110_000))
+}
+
 func TestFormat2_CopyKeepsTombstones(t *testing.T) {
 	s := open(t, disk.New())
 	defer s.Close()
