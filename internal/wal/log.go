@@ -57,6 +57,9 @@ const (
 	// prepared, only the first sync after each step has to update the file size.
 	fillStep = 1 << 20
 
+	// blockBytes is the usual size of a block of the file system.
+	blockBytes = 4 << 10
+
 	// keepBuffer is the largest encoding buffer that is kept between two calls of Append.
 	keepBuffer = 8 << 20
 )
@@ -278,8 +281,8 @@ func (l *Log) encode(b *Batch) (length int64, err error) {
 	if cap(l.buf) > keepBuffer {
 		l.buf = nil
 	}
-	if int64(cap(l.buf)) < size {
-		l.buf = make([]byte, 0, size+size/4)
+	if int64(cap(l.buf)) < size+blockBytes { // see writeHere
+		l.buf = make([]byte, 0, size+size/4+blockBytes)
 	}
 	var blank [batchHeaderSize]byte
 	buf := append(l.buf[:0], blank[:]...)
@@ -334,9 +337,11 @@ func (l *Log) writeActive() error {
 	return l.writeHere()
 }
 
-// writeHere writes the buffer at the end of the last batch.
+// writeHere writes the buffer at the end of the last batch, and again the zeros up to the end of its last block. If the page
+// cache has dropped that block, the kernel would otherwise read it from the disk first.
 func (l *Log) writeHere() error {
-	_, err := l.active.WriteAt(l.buf, l.end)
+	end := l.end + int64(len(l.buf))
+	_, err := l.active.WriteAt(append(l.buf, zeros[:min(-end&(blockBytes-1), l.filled-end)]...), l.end)
 	return err
 }
 
