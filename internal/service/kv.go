@@ -235,16 +235,12 @@ func (s *Service) beginTxn(c *rpc.Call, payload []byte) {
 	if !s.admitRead(c) {
 		return
 	}
-	kept := &etcdserverpb.TxnRequest{}
-	if !decoded(c, kept.UnmarshalVT(payload)) {
-		return
-	}
-	c.Keep()
-	read := func() { s.workers.do(c, func() { s.answerTxn(c, kept, false) }) }
+	c.KeepPayload()
+	read := func() { s.workers.do(c, func() { s.answerTxn(c, false) }) }
 	switch {
 	case !serializable:
 		s.linearizable(c, read, func(err error) { s.counts.readTxn(c, 0, err) })
-	case s.mayLack(highestRevision(kept)):
+	case s.mayLack(highestRevision(r)):
 		s.tryBarrier(c, read)
 	default:
 		read()
@@ -314,7 +310,13 @@ func (s *Service) mayTxn(v *machine.View, c *rpc.Call, r *etcdserverpb.TxnReques
 
 // answerTxn answers a read-only transaction on a worker. If turn is set, the call has its turn in
 // s.answers, and may send a large answer in pieces.
-func (s *Service) answerTxn(c *rpc.Call, r *etcdserverpb.TxnRequest, turn bool) {
+//
+// A waiting call keeps only its payload, because a decoded transaction may take 60 times as much memory.
+func (s *Service) answerTxn(c *rpc.Call, turn bool) {
+	r := &etcdserverpb.TxnRequest{}
+	if !decoded(c, r.UnmarshalVT(c.Payload())) {
+		return
+	}
 	ranges, size, waits := 0, 0, false
 	err := s.inViewFor(c, func(view *machine.View) error {
 		if err := s.mayTxn(view, c, r); err != nil {
@@ -333,7 +335,7 @@ func (s *Service) answerTxn(c *rpc.Call, r *etcdserverpb.TxnRequest, turn bool) 
 			return tooLarge(size)
 		case size > wholeReply && len(listings) > 0 && !turn:
 			waits = true
-			s.answers.do(c.Context(), c.Conn(), func() { s.workers.enqueue(c, func() { s.answerTxn(c, r, true) }) })
+			s.answers.do(c.Context(), c.Conn(), func() { s.workers.enqueue(c, func() { s.answerTxn(c, true) }) })
 			return nil
 		case size > wholeReply && len(listings) > 0:
 			release, err := mvcc.Pin(listings)
@@ -344,7 +346,7 @@ func (s *Service) answerTxn(c *rpc.Call, r *etcdserverpb.TxnRequest, turn bool) 
 			return nil
 		}
 		// A call with a turn must not wait for room: calls that have reserved the room may wait for its turn.
-		if waits = !turn && size > smallReply && !c.ReserveReply(size, func() { s.workers.enqueue(c, func() { s.answerTxn(c, r, turn) }) }); waits {
+		if waits = !turn && size > smallReply && !c.ReserveReply(size, func() { s.workers.enqueue(c, func() { s.answerTxn(c, turn) }) }); waits {
 			return nil
 		}
 		if err := a.load(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
@@ -130,4 +131,27 @@ func TestLargeRequests_DoNotCountAfterAFullQueueRefusedThem(t *testing.T) {
 	err := f.conn.Invoke(t.Context(), "/etcdserverpb.KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{put}}, &pb.TxnResponse{})
 	require.ErrorContains(t, err, errs.TooManyRequests.Error())
 	f.requireNoLargeRequests()
+}
+
+// Such a transaction is too small to count as a large request, and takes 30 times its size when it is decoded.
+func TestTxn_WaitsAtTheBarrierWithoutItsDecodedRequest(t *testing.T) {
+	const calls = 500
+	r := &pb.TxnRequest{}
+	for range 128 {
+		get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k")}}}
+		r.Compare, r.Success, r.Failure = append(r.Compare, &pb.Compare{Key: []byte("k")}), append(r.Success, get), append(r.Failure, get)
+	}
+	f := newLargeRig(t)
+	f.alone.Store(true)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	before := liveHeap()
+	for range calls {
+		s, err := f.conn.NewStream(ctx, &grpc.StreamDesc{}, "/etcdserverpb.KV/Txn")
+		require.NoError(t, err)
+		require.NoError(t, s.SendMsg(r))
+	}
+	// The answer to this call shows that the member has handled most of the earlier ones.
+	require.NoError(t, f.conn.Invoke(ctx, "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: make([]byte, largeSize), Serializable: true}, &pb.RangeResponse{}))
+	require.Less(t, (liveHeap()-before)/calls, int64(10*r.SizeVT()))
 }
