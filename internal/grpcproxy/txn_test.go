@@ -1,6 +1,7 @@
 package grpcproxy
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,4 +25,17 @@ func TestTxn_NestingIsLimitedBeforeDecoding(t *testing.T) {
 	}
 	require.NoError(t, send(200))
 	require.ErrorContains(t, send(pbwire.MostNested+1), errs.TooManyOps.Error())
+}
+
+func TestTxn_CountsTheMemoryOfManyElements(t *testing.T) {
+	r := &rig{t: t}
+	p, proxy := startProxy(t, startMember(t, func(c *server.Config) { c.MaxTxnOps = 10 * fewElements }))
+	conn := r.dial(proxy)
+	send := func(compares int) error {
+		txn := &pb.TxnRequest{Compare: slices.Repeat([]*pb.Compare{{Key: []byte("k")}}, compares)}
+		return conn.Invoke(t.Context(), txnPath, txn, &pb.TxnResponse{})
+	}
+	p.held.Add(maxHeld - 2*fewElements*elementBytes)
+	require.NoError(t, send(fewElements+1))
+	require.ErrorContains(t, send(2*fewElements), errs.TooManyRequests.Error())
 }

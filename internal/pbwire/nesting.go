@@ -49,6 +49,23 @@ func CheckNesting(txn []byte, most int) error {
 	})
 }
 
+// Elements returns the number of comparisons and operations in an encoded TxnRequest, including nested ones. The
+// request must have passed CheckNesting.
+func Elements(txn []byte) (n int) {
+	_ = eachField(txn, func(field protowire.Number, op []byte) error { // CheckNesting has found any error
+		if n++; field != fieldSuccess && field != fieldFailure {
+			return nil
+		}
+		return eachField(op, func(field protowire.Number, nested []byte) error {
+			if field == fieldTxn {
+				n += Elements(nested)
+			}
+			return nil
+		})
+	})
+	return n
+}
+
 // eachField calls fn for the length-delimited fields of a message. It returns the first error of fn or of
 // the encoding.
 func eachField(b []byte, fn func(field protowire.Number, value []byte) error) error {

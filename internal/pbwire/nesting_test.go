@@ -94,3 +94,12 @@ func FuzzCheckNesting(f *testing.F) {
 		}
 	})
 }
+
+func TestElements_CountsNestedOnes(t *testing.T) {
+	inner := &pb.TxnRequest{Compare: []*pb.Compare{{}, {}}, Failure: []*pb.RequestOp{{}}}
+	outer := &pb.TxnRequest{Compare: []*pb.Compare{{}}, Success: []*pb.RequestOp{{}, {Request: &pb.RequestOp_RequestTxn{RequestTxn: inner}}}}
+	b, err := outer.MarshalVT()
+	require.NoError(t, err)
+	require.Equal(t, 6, Elements(b))
+	require.Zero(t, Elements(nil))
+}
