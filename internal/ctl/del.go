@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,6 +43,29 @@ func (d *delFlags) op(args []string) (client.Op, error) {
 // as two keys.
 const secondThoughts = 2 * time.Second
 
+// warnings returns a warning if the arguments are a range that may have been meant as two keys.
+func (d *delFlags) warnings(args []string) []string {
+	if len(args) != 2 || d.isRange {
+		return nil
+	}
+	return []string{fmt.Sprintf("Warning: this deletes every key from %q up to %q, not two keys; it begins in %v. With --range there is no pause.",
+		args[0], args[1], secondThoughts)}
+}
+
+// pauseBeforeDelete prints the warnings of deletions. If there is one, it blocks for secondThoughts or until ctx ends.
+func (t *tool) pauseBeforeDelete(ctx context.Context, warnings []string) error {
+	if len(warnings) == 0 {
+		return nil
+	}
+	fmt.Fprintln(t.stderr, strings.Join(warnings, "\n"))
+	select {
+	case <-time.After(secondThoughts):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 func (t *tool) delCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "del [options] <key> [range_end]",
@@ -53,14 +77,8 @@ func (t *tool) delCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if len(args) == 2 && !flags.isRange {
-			fmt.Fprintf(t.stderr, "Warning: this deletes every key from %q up to %q, not two keys; it begins in %v. With --range there is no pause.\n",
-				args[0], args[1], secondThoughts)
-			select {
-			case <-time.After(secondThoughts):
-			case <-cmd.Context().Done():
-				return cmd.Context().Err()
-			}
+		if err := t.pauseBeforeDelete(cmd.Context(), flags.warnings(args)); err != nil {
+			return err
 		}
 		return t.run(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 			res, err := c.Do(ctx, op)

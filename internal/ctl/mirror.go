@@ -117,9 +117,33 @@ its lease there. Other keys of the destination are kept.`,
 			return unreached(err)
 		}
 		defer m.to.Close()
+		if err := m.refuseLoop(); err != nil {
+			return err
+		}
 		return t.runMirror(ctx, m, *rev)
 	}
 	return cmd
+}
+
+// refuseLoop returns an error if the mirror would copy its own writes without end. It recognises the source only by a common
+// endpoint, because separate clusters may have the same ID.
+func (m *mirror) refuseLoop() error {
+	if !strings.HasPrefix(m.name([]byte(m.prefix)), m.prefix) {
+		return nil
+	}
+	for _, to := range m.to.Endpoints() {
+		if slices.ContainsFunc(m.from.Endpoints(), func(from string) bool { return withoutScheme(from) == withoutScheme(to) }) {
+			return badArguments("the destination %s is also the source, and the copies would be copied again: set --endpoints, or a --dest-prefix outside --prefix", to)
+		}
+	}
+	return nil
+}
+
+func withoutScheme(endpoint string) string {
+	if _, address, ok := strings.Cut(endpoint, "://"); ok {
+		return address
+	}
+	return endpoint
 }
 
 // reachOther does the same as reach for the destination.

@@ -108,7 +108,7 @@ func TestSignal_EndsTheWaitForAMemberWithoutAnError(t *testing.T) {
 func TestSignal_FailsAMirrorBeforeItsFirstCopy(t *testing.T) {
 	absent := "unix://" + filepath.Join(t.TempDir(), "s")
 	for login, status := range map[string]int{"": exitError, "--user a:b": exitConnection} {
-		cmd := process("--endpoints " + absent + " --dial-timeout 50ms " + login + " make-mirror " + absent)
+		cmd := process("--endpoints " + absent + " --dial-timeout 50ms " + login + " make-mirror " + absent + "2")
 		signalAfter(t, cmd, "waiting for a member")
 		require.Equal(t, status, cmd.ProcessState.ExitCode(), login)
 	}

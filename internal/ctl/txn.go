@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -23,7 +24,8 @@ type txnText struct {
 type txnOp struct {
 	op         client.Op
 	valuesOnly bool
-	ignores    bool // a put has extra arguments, which are ignored
+	ignores    bool     // a put has extra arguments, which are ignored
+	warnings   []string // of a del; see delFlags.warnings
 }
 
 func (t *tool) txnCommand() *cobra.Command {
@@ -54,6 +56,13 @@ commands get, put and del.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		text, err := t.readTxn(*interactive)
 		if err != nil {
+			return err
+		}
+		var warnings []string
+		for _, o := range slices.Concat(text.success, text.failure) {
+			warnings = append(warnings, o.warnings...)
+		}
+		if err := t.pauseBeforeDelete(cmd.Context(), warnings); err != nil {
 			return err
 		}
 		return t.run(cmd.Context(), func(ctx context.Context, c *client.Client) error {
@@ -183,6 +192,7 @@ func parseTxnOp(line string) (txnOp, error) {
 		if o.op, err = del.op(flags.Args()); err != nil {
 			return o, err
 		}
+		o.warnings = del.warnings(flags.Args())
 	default:
 		return o, badInput("invalid txn request: %s", line)
 	}

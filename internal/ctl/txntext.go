@@ -11,7 +11,7 @@ import (
 )
 
 // parseCompare parses a comparison: target("key") op "value". Key and value may be quoted as in
-// Go.
+// Go, or with single quotes.
 func parseCompare(line string) (client.Cmp, error) {
 	var none client.Cmp
 	malformed := badInput("malformed comparison: %s", line)
@@ -60,12 +60,19 @@ func parseCompare(line string) (client.Cmp, error) {
 }
 
 // operand parses the key or value at the start of s. An unquoted operand extends to the delimiter end, or to the
-// end of s if that delimiter is "". It must not be empty or contain white space.
+// end of s if that delimiter is "". It must not be empty, contain white space, or begin with "=", which is the rest of a
+// mistaken "==".
 func operand(s, end string) (value, rest string, ok bool) {
 	s = strings.TrimSpace(s)
-	if strings.HasPrefix(s, `"`) {
+	switch first := s[:min(len(s), 1)]; first {
+	case `"`:
 		value, rest, ok = cutQuoted(s)
 		return value, strings.TrimSpace(rest), ok
+	case "'", "`":
+		value, rest, ok = strings.Cut(s[1:], first)
+		return value, strings.TrimSpace(rest), ok
+	case "=":
+		return "", "", false
 	}
 	n := len(s)
 	if end != "" {

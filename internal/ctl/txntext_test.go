@@ -21,6 +21,9 @@ func TestComparisonsAreRead(t *testing.T) {
 		`value(k) = v`:                client.Compare(client.Value("k"), "=", "v"),
 		`value("a \"b\" )") = "\x00"`: client.Compare(client.Value(`a "b" )`), "=", "\x00"),
 		"value(\"\xe9\") = \"\xff\"":  client.Compare(client.Value("\xe9"), "=", "\xff"),
+		`value('a )\n') = '"v"'`:      client.Compare(client.Value(`a )\n`), "=", `"v"`),
+		"value(`k`) = `it's`":         client.Compare(client.Value("k"), "=", "it's"),
+		`value(k) = "=v"`:             client.Compare(client.Value("k"), "=", "=v"),
 		`value("k") = ""`:             client.Compare(client.Value("k"), "=", ""),
 		`ver("k") > "0"`:              client.Compare(client.Version("k"), ">", 0),
 		`version("k")<5`:              client.Compare(client.Version("k"), "<", 5),
@@ -38,6 +41,8 @@ func TestComparisonsAreRead(t *testing.T) {
 	for line, want := range map[string]string{
 		`bogus("a") = "1"`:   `malformed comparison: bogus("a") = "1" (unknown target bogus)`,
 		`value("a") ~ "1"`:   `malformed comparison: value("a") ~ "1"`,
+		`value("a")=="1"`:    `malformed comparison: value("a")=="1"`,
+		`value('a) = 1`:      `malformed comparison: value('a) = 1`,
 		`garbage`:            `malformed comparison: garbage`,
 		`("a") = 1`:          `malformed comparison: ("a") = 1`,
 		`value("a" = 1`:      `malformed comparison: value("a" = 1`,
