@@ -28,6 +28,8 @@ import (
 // Each Dequeue makes the member sort all items of the first priority. Use the queue for thousands of
 // items, not for millions. Consumers are served in no particular order. A consumer that repeatedly loses
 // items to others pauses for up to half a second.
+//
+// Dequeue also writes a key below <name>/taken/. So a consumer needs that permission, and fails during the alarm NOSPACE.
 type PriorityQueue struct {
 	s      *Session
 	name   string
@@ -143,6 +145,9 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 		if errors.Is(err, errs.LeaseNotFound) { // only the put fails so: the item is still there, and no attempt can remove it
 			return false, asExpired(err, ErrSessionExpired)
 		}
+		if !retried && q.refused(ctx, item, err) {
+			return false, err
+		}
 		if err == nil {
 			if res.Succeeded {
 				return true, nil
@@ -161,6 +166,16 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 		}
 		sleep(ctx, retryPause)
 	}
+}
+
+// refused reports whether a removal that has failed with err has certainly left the item in the queue.
+func (q *PriorityQueue) refused(ctx context.Context, item *client.KeyValue, err error) bool {
+	if !errors.Is(err, errs.NoSpace) {
+		return errors.Is(err, errs.PermissionDenied)
+	}
+	// The write that exceeds the quota is applied, and still gets this error.
+	res, err := q.s.client.Get(ctx, string(item.Key), client.WithCountOnly())
+	return err == nil && res.Count > 0
 }
 
 // checkLease returns ErrSessionExpired if the lease of the session has ended.

@@ -5,7 +5,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/status"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client/concurrency"
 )
@@ -57,4 +59,29 @@ func TestQueue_DequeueWithoutALeaseLeavesTheItem(t *testing.T) {
 	require.ErrorIs(t, err, concurrency.ErrSessionExpired)
 	require.Empty(t, item)
 	require.Equal(t, 1, countKeys(t, c, "jobs/items/"))
+}
+
+// The write that exceeds the quota is applied, and is still answered with NoSpace.
+func TestQueue_RefusedDequeueReturnsNoItemThatItHasLeft(t *testing.T) {
+	for _, tc := range []struct {
+		refusal *errs.Error
+		applied bool
+		want    string
+	}{{errs.PermissionDenied, false, ""}, {errs.NoSpace, false, ""}, {errs.NoSpace, true, "job"}} {
+		h := &hook{}
+		q := concurrency.NewQueue(session(t, h.connect(t, open(t))), "jobs")
+		require.NoError(t, q.Enqueue(within(t), "job"))
+		h.set(func(_ context.Context, _ string, req any, send func() error) error {
+			if _, ok := req.(*etcdserverpb.TxnRequest); !ok {
+				return send()
+			}
+			if tc.applied {
+				require.NoError(t, send())
+			}
+			return status.Error(errs.Status(tc.refusal))
+		})
+		item, err := q.Dequeue(within(t))
+		require.ErrorIs(t, err, tc.refusal)
+		require.Equal(t, tc.want, item)
+	}
 }
