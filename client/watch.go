@@ -84,6 +84,8 @@ func refusedWatch(err error) WatchChan {
 // RequestProgress asks for a progress notification on all watches of the client. It does not wait
 // for them. A member answers for all watches of a stream together, when it has delivered all their
 // events. A watch of a future revision delays the answer. Watches share a stream only if their contexts have the same metadata.
+//
+// A member of upstream's etcd 3.4 may answer before it has sent the old events of a watch that catches up.
 func (c *Client) RequestProgress() { c.watches.requestProgress() }
 
 // RequestProgressOf is like RequestProgress, but asks only the watches with the same outgoing metadata as ctx.

@@ -48,7 +48,9 @@ func (s *Store) adoptAll(ctx context.Context, check func() error, rest func()) e
 
 // adopt moves the oldest records of format 2 into a segment, and reports whether there are more. After a crash they may be in both places.
 func (s *Store) adopt(rest func()) (more bool, err error) {
-	end := s.records.BeginAdopt() // the cursor still returns records that are deleted after it was opened
+	// The cursor still returns records that are deleted after it was opened. A deletion just before that counts as garbage,
+	// too. That only makes a rewrite come earlier.
+	end := s.records.BeginAdopt()
 	defer end()
 	var from, to Revision
 	c := &Records{Cursor: s.cursor([]byte{recordPrefix}, []byte{recordEnd}, false)}
