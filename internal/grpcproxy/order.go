@@ -14,11 +14,11 @@ import (
 )
 
 // askOrdered serves a serializable read that must not be older than any answer that was given
-// before it. If the member lags behind, the client gets the result of repeat.
+// before it. If the member lags behind, the client gets the result of repeat. A transaction that is not such a read is never repeated.
 func (p *Proxy) askOrdered(c *rpc.Call, repeat func(context.Context, *rpc.Call) (raw, error)) {
 	least := p.seen.Load()
 	p.ask(c, func(ctx context.Context, answer raw) (raw, error) {
-		if revisionOf(answer) >= least {
+		if revisionOf(answer) >= least || c.Path() == txnPath && !isSerializableTxn(c.Payload()) {
 			return answer, nil
 		}
 		return repeat(ctx, c)

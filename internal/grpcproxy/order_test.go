@@ -81,6 +81,7 @@ func TestTxn_OrderedAnswersAreNeverOlder(t *testing.T) {
 	get := []client.Op{client.OpGet("k", client.WithSerializable())}
 	for name, ops := range map[string]struct{ success, failure []client.Op }{
 		"then": {success: get}, "else": {failure: get}, "only comparisons": {},
+		"many elements": {success: slices.Repeat(get, fewElements)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, calls := laggingClient(t, true)

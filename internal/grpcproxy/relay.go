@@ -185,7 +185,7 @@ func (one *passing) again() {
 // ask passes a call on to a member, and the answer to the client. If the function finish is set, it is called with
 // the answer, and the client gets what it returns.
 func (p *Proxy) ask(c *rpc.Call, finish func(ctx context.Context, answer raw) (raw, error)) {
-	held := int64(c.RetainedBytes())
+	held := int64(c.RetainedBytes()) + decodedBytes(c)
 	c.KeepPayload()
 	from := p.originOfCall(c)
 	p.answerLater(c, held, func() (raw, error) {

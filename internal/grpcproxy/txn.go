@@ -23,26 +23,22 @@ func (p *Proxy) txn(c *rpc.Call) {
 		c.Fail(codes.Internal, "grpc: error unmarshalling request: "+err.Error())
 		return
 	}
-	switch n := int64(pbwire.Elements(c.Payload())); {
-	case n > fewElements:
-		p.askDense(c, min(n*elementBytes, maxHeld/2))
-	case p.config.Ordered && isSerializableTxn(c.Payload()):
+	switch dense := decodedBytes(c) > 0; { // a dense transaction is decoded only after ask has reserved its memory
+	case p.config.Ordered && (dense || isSerializableTxn(c.Payload())):
 		p.askOrdered(c, p.repeatTxn)
+	case dense:
+		p.ask(c, nil)
 	default:
 		p.relay(c)
 	}
 }
 
-// askDense serves a transaction with many elements. It decodes the request only after it has reserved decoded bytes.
-func (p *Proxy) askDense(c *rpc.Call, decoded int64) {
-	held, least := int64(c.RetainedBytes())+decoded, p.seen.Load()
-	c.KeepPayload()
-	from := p.originOfCall(c)
-	p.answerLater(c, held, func() (raw, error) {
-		answer, err := p.invoke(c.Context(), from.metadata, txnPath, c.Payload())
-		if err == nil && p.config.Ordered && revisionOf(answer) < least && isSerializableTxn(c.Payload()) {
-			return p.repeatTxn(c.Context(), c)
+// decodedBytes returns the memory of a decoded transaction with many elements, and 0 for other calls.
+func decodedBytes(c *rpc.Call) int64 {
+	if c.Path() == txnPath {
+		if n := int64(pbwire.Elements(c.Payload())); n > fewElements {
+			return min(n*elementBytes, maxHeld/2)
 		}
-		return answer, err
-	})
+	}
+	return 0
 }

@@ -8,6 +8,7 @@ import (
 
 	"etcd.alt/api/errs"
 	pb "etcd.alt/api/etcdserverpb"
+	"etcd.alt/client"
 	"etcd.alt/internal/pbwire"
 	"etcd.alt/server"
 )
@@ -38,4 +39,14 @@ func TestTxn_CountsTheMemoryOfManyElements(t *testing.T) {
 	p.held.Add(maxHeld - 2*fewElements*elementBytes)
 	require.NoError(t, send(fewElements+1))
 	require.ErrorContains(t, send(2*fewElements), errs.TooManyRequests.Error())
+}
+
+func TestTxn_OrderedDoesNotRepeatAWriteWithManyElements(t *testing.T) {
+	r := &rig{t: t, ctx: t.Context()}
+	p, proxy := startProxy(t, startMember(t, func(c *server.Config) { c.MaxTxnOps = fewElements }), func(c *Config) { c.Ordered = true })
+	p.sawRevision(100) // of another member
+	compares := slices.Repeat([]client.Cmp{client.Compare(client.Version("other"), "=", 0)}, fewElements)
+	res, err := r.client(proxy).Txn().If(compares...).Then(client.OpPut("k", "v")).Commit(r.ctx)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, res.Header.Revision)
 }
