@@ -483,6 +483,15 @@ func (m *members) add(stream grpc.ClientStream) bool {
 	return true
 }
 
+// remove removes the member of a stream.
+func (m *members) remove(stream grpc.ClientStream) {
+	if at, ok := peer.FromContext(stream.Context()); ok {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.all, at.Addr.String())
+	}
+}
+
 // keep reduces the set to the member of stream.
 func (m *members) keep(stream grpc.ClientStream) {
 	m.startOver(0)

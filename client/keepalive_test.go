@@ -583,3 +583,36 @@ func TestKeepAlive_ARefusalConcernsOneLeaseOnly(t *testing.T) {
 		require.Zero(t, drained(bad))
 	})
 }
+
+// A member that refuses a renewal must not end the attempt at a slower one. If that one never answers, the first is asked again.
+func TestKeepAliveOnce_OneMemberIsSlowAndOneRefuses(t *testing.T) {
+	for name, tc := range map[string]struct{ delay, refusesFor time.Duration }{
+		"the slow member answers":      {2 * time.Second, time.Hour},
+		"the refusing member recovers": {time.Hour, 3 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				slow := startNear(t, func(c *received) error {
+					return serveKeepAlive(c, func(int64) int64 {
+						select {
+						case <-time.After(tc.delay):
+						case <-c.ctx.Done():
+						}
+						return 10
+					})
+				})
+				refusing := startNear(t, func(c *received) error {
+					if time.Since(began) < tc.refusesFor {
+						return answer(codes.Unavailable, "etcdserver: no leader")
+					}
+					return serveKeepAlive(c, func(int64) int64 { return 10 })
+				})
+				c := connectTo(t, Config{Endpoints: []string{slow.address, refusing.address}})
+				res, err := c.KeepAliveOnce(within(t, 5*time.Second), 1)
+				require.NoError(t, err)
+				require.Equal(t, int64(10), res.TTL)
+			})
+		})
+	}
+}

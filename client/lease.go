@@ -85,13 +85,14 @@ func (c *Client) KeepAliveOnce(ctx context.Context, id LeaseID) (*LeaseKeepAlive
 const renewPatience = 500 * time.Millisecond
 
 // renew returns the first answer to a keep-alive. It starts with one member, and tries one more
-// each time that renewPatience has passed. A lease may be renewed more than once.
+// each time that renewPatience has passed. If a member is unavailable, the other attempts go on, and it is tried again later.
+// A lease may be renewed more than once.
 func (c *Client) renew(ctx context.Context, token string, id LeaseID) (*LeaseKeepAliveResponse, error) {
 	type outcome struct {
 		res *LeaseKeepAliveResponse
 		err error
 	}
-	endpoints := c.members.count()
+	endpoints := max(c.members.count(), 1)
 	outcomes := make(chan outcome, endpoints)
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
@@ -100,27 +101,35 @@ func (c *Client) renew(ctx context.Context, token string, id LeaseID) (*LeaseKee
 	more := time.NewTicker(renewPatience)
 	defer more.Stop()
 	var asked members
-	for n := 0; ; n++ {
-		if n < endpoints {
-			attempts.Go(func() {
-				res, err := c.renewAt(ctx, token, id, &asked)
-				outcomes <- outcome{res, err}
-			})
-		}
+	running := 0
+	begin := func() {
+		running++
+		attempts.Go(func() {
+			res, err := c.renewAt(ctx, token, id, &asked)
+			outcomes <- outcome{res, err}
+		})
+	}
+	for begin(); ; {
 		select {
 		case o := <-outcomes:
-			return o.res, o.err
+			if running--; o.err == nil || running == 0 || !c.mayRepeat(ctx, methodLeaseKeepAlive, o.err) {
+				return o.res, o.err
+			}
 		case <-more.C:
+			if running < endpoints {
+				begin()
+			}
 		}
 	}
 }
 
-// renewAt sends a keep-alive to a member that was not tried yet, if there is one.
+// renewAt sends a keep-alive to a member without a running attempt, if there is one.
 func (c *Client) renewAt(ctx context.Context, token string, id LeaseID, asked *members) (*LeaseKeepAliveResponse, error) {
 	stream, err := c.openKeepAlive(ctx, token, asked)
 	if err != nil {
 		return nil, err
 	}
+	defer asked.remove(stream)
 	if err := sendTo(ctx, stream, &etcdserverpb.LeaseKeepAliveRequest{ID: int64(id)}); err != nil {
 		return nil, err
 	}
