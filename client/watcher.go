@@ -38,6 +38,7 @@ type watcher struct {
 	created int64        // the revision at which the member created it
 	stale   bool         // a progress request was pending when the create request was sent
 	owed    bool         // progress was requested, and the watch has not got the answer
+	early   bool         // owed was set when the create request was sent, and no answer has come since
 	next    int64        // the first revision that was not delivered; 0 while that is not known
 	shown   bool         // the Created response was delivered
 	parts   []*Event     // events of the fragments received so far
@@ -86,6 +87,16 @@ func (w *watcher) isStale(revision int64) bool {
 	late := w.stale && revision <= w.created && revision >= w.next
 	w.stale = false
 	return late
+}
+
+// takeProgressLocked processes the answer to a progress request. A member of etcd 3.4 answers at once, even if a watch still lacks old
+// events. That is likely if the request directly follows the creation of the watch, so the watch does not resume after such an answer.
+func (w *watcher) takeProgressLocked(header *etcdserverpb.ResponseHeader) {
+	if !w.early || w.next > w.created {
+		w.next = max(w.next, header.GetRevision()+1)
+	}
+	w.owed, w.early = false, false
+	w.deliverLocked(WatchResponse{Header: header})
 }
 
 // takeLocked processes a response of the server for this watch. An error ends the whole gRPC stream.

@@ -345,7 +345,7 @@ func (s *watchStream) request() *etcdserverpb.WatchRequest {
 		if !s.awaitsCreation(w) {
 			continue
 		}
-		s.creating, w.stale = w, s.asked
+		s.creating, w.stale, w.early = w, s.asked, w.owed
 		create := proto.Clone(w.request).(*etcdserverpb.WatchCreateRequest)
 		create.StartRevision = w.next
 		return &etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: create}}
@@ -389,10 +389,8 @@ func (s *watchStream) take(res *etcdserverpb.WatchResponse) error {
 				s.repeatProgressLocked(one)
 				continue
 			}
-			s.moved, one.owed = true, false
-			if err := one.takeLocked(res); err != nil {
-				return err
-			}
+			s.moved = true
+			one.takeProgressLocked(res.Header)
 		}
 		return nil
 	}
