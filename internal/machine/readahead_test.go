@@ -93,8 +93,10 @@ func TestReadAhead_BatchWaitsOnceForManyRecords(t *testing.T) {
 
 			cold, fs := coldMachine(t)
 			fs.Evict()
+			fs.OnPrefetch = func() { require.NotZero(t, cold.RunningRead(), "a request can hang like a read") }
 			got := applyAll(t, cold, true, batch...)
 			require.Equal(t, 4, fs.Counts().Waits, "the first record, and three windows")
+			require.Zero(t, cold.RunningRead())
 			require.Equal(t, want.Answers, got.Answers)
 			require.Len(t, got.Changes, len(want.Changes))
 			for i := range want.Changes {

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/store"
@@ -16,15 +17,23 @@ type ReadAhead struct {
 	store *store.Store
 	waits uint64 // store.Waits at the last request
 	next  int    // the first step that was not requested
+
+	updateReads *atomic.Uint64 // Keyspace.updateReads if the loop belongs to the Update, else nil
 }
 
 // ReadAhead returns a ReadAhead for a loop that begins now.
-func (v *View) ReadAhead() ReadAhead { return v.keyspace.readAhead() }
+func (v *View) ReadAhead() ReadAhead { return v.keyspace.readAhead(v.unpublished) }
 
-// ReadAhead is like View.ReadAhead.
-func (u *Update) ReadAhead() ReadAhead { return u.keyspace.readAhead() }
+// ReadAhead is like View.ReadAhead. Its requests count for RunningRead.
+func (u *Update) ReadAhead() ReadAhead { return u.keyspace.readAhead(true) }
 
-func (k *Keyspace) readAhead() ReadAhead { return ReadAhead{store: k.store, waits: k.store.Waits()} }
+func (k *Keyspace) readAhead(forUpdate bool) ReadAhead {
+	a := ReadAhead{store: k.store, waits: k.store.Waits()}
+	if forUpdate {
+		a.updateReads = &k.updateReads
+	}
+	return a
+}
 
 // Before is called before step i of n. If a request is due, it calls add for the steps from i on until the window is
 // full. It may wait for room in the queue of the disk.
@@ -35,6 +44,14 @@ func (a *ReadAhead) Before(i, n int, add func(w *Window, step int)) {
 	var w Window
 	for a.next = i; a.next < n && !w.full(); a.next++ {
 		add(&w, a.next)
+	}
+	a.request(&w)
+}
+
+func (a *ReadAhead) request(w *Window) {
+	if a.updateReads != nil {
+		a.updateReads.Add(1)
+		defer a.updateReads.Add(1)
 	}
 	w.request(a.store)
 }

@@ -171,7 +171,7 @@ func (u *Update) Now() *View {
 	return v
 }
 
-// RunningRead returns a number that identifies the running read of a record by the Update or by its view from Now, or 0 if
+// RunningRead returns a number that identifies the running read or read-ahead of the Update or of its view from Now, or 0 if
 // there is none. Any goroutine may call it.
 func (u *Update) RunningRead() uint64 {
 	if n := u.keyspace.updateReads.Load(); n%2 == 1 {

@@ -254,7 +254,7 @@ func (v *View) EachValue(key, end []byte, fn func(value []byte) bool) error {
 			var w Window
 			rest.lo = f.key
 			v.eachLive(rest, v.Revision, func(f found) bool { return w.add(f.version) })
-			w.request(v.keyspace.store)
+			ahead.request(&w)
 			requested = w.visits
 		}
 		var record []byte

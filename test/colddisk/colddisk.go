@@ -15,6 +15,9 @@ const pageBytes = 4096
 // requested pages arrive, too. Until Evict is called, no read waits. The methods may be called concurrently.
 type FS struct {
 	vfs.FS
+	// OnPrefetch, if set, is called at each Prefetch of a segment. It must be set before the files are read.
+	OnPrefetch func()
+
 	mu struct {
 		sync.Mutex
 		arrives map[page]int // the wait with which a page arrives; nil before Evict
@@ -83,6 +86,9 @@ func (f file) InMemory(offset, n int64) bool {
 }
 
 func (f file) Prefetch(offset, n int64) error {
+	if f.fs.OnPrefetch != nil {
+		f.fs.OnPrefetch()
+	}
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	f.fs.mu.counts.Requests++
