@@ -42,6 +42,8 @@ type memberConn struct {
 	net.Conn
 	limited  atomic.Bool // linger was called, so each read has a time limit
 	received atomic.Bool // a read has returned since Write cleared the field
+	// discardUntil is the time up to which Write drops bytes that the connection refuses. It is zero before the first refusal.
+	discardUntil time.Time
 }
 
 // linger starts lingerTimeout again, also for a read that is blocked.
@@ -63,13 +65,18 @@ func (c *memberConn) Read(b []byte) (int, error) {
 // does not read from the client while it writes, so it cannot see whether the client has left.
 func (c *memberConn) Write(b []byte) (written int, err error) {
 	for stalled := time.Duration(0); stalled < lingerTimeout; {
-		c.received.Store(false)
+		received := c.received.Swap(false)
 		_ = c.SetWriteDeadline(time.Now().Add(writeRetry)) // it fails only on a closed connection, as the write will
 		var n int
 		n, err = c.Conn.Write(b[written:])
 		written += n
 		switch {
+		case err == nil:
+			return written, nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
+			if c.discards(received) {
+				return len(b), nil
+			}
 			return written, err
 		case n > 0 || c.received.Load():
 			stalled = 0
@@ -80,8 +87,23 @@ func (c *memberConn) Write(b []byte) (written int, err error) {
 	return written, err
 }
 
-// CloseWrite closes the write side, if the connection supports that.
-func (c *memberConn) CloseWrite() error { return closeWrite(c.Conn) }
+// discards is called when a write has failed, and reports whether the client is still served. A member that has closed the connection
+// may have left a reply in the gateway's socket, and a client sends window updates while it reads that reply. So the
+// client has lingerTimeout from the first failure, and again after each read of such bytes.
+func (c *memberConn) discards(received bool) bool {
+	now := time.Now()
+	if received || c.discardUntil.IsZero() {
+		c.discardUntil = now.Add(lingerTimeout)
+	}
+	return now.Before(c.discardUntil)
+}
+
+// CloseWrite closes the write side, if the connection supports that. It returns no error: if the member has closed the
+// connection, reads return its last bytes and then end.
+func (c *memberConn) CloseWrite() error {
+	_ = closeWrite(c.Conn)
+	return nil
+}
 
 func closeWrite(c net.Conn) error {
 	if half, ok := c.(interface{ CloseWrite() error }); ok {

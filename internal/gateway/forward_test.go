@@ -2,10 +2,13 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -71,6 +74,45 @@ func TestGateway_EndsAConnectionToAMemberThatNeitherReadsNorSends(t *testing.T) 
 		require.True(t, ended.Load())
 	})
 }
+
+// A client sends window updates while it reads the last reply of a member that has stopped.
+func TestGateway_DeliversTheLastBytesOfAMemberThatHasClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, err := New(Options{Endpoints: []string{"stopped:1"}, RetryDelay: time.Hour, Logger: zaptest.NewLogger(t)})
+		require.NoError(t, err)
+		defer g.Close()
+		const reply = "01234"
+		g.dialTCP = func(context.Context, string) (net.Conn, error) {
+			c, other := net.Pipe()
+			return closedByMember{c, iotest.OneByteReader(strings.NewReader(reply))}, other.Close()
+		}
+		client, accepted := net.Pipe()
+		defer client.Close()
+		go g.forward(accepted)
+		update := func() error {
+			time.Sleep(50 * time.Second)
+			_, err := io.WriteString(client, "update")
+			synctest.Wait()
+			return err
+		}
+		for _, want := range reply {
+			require.NoError(t, update())
+			got := make([]byte, 1)
+			_, err := client.Read(got)
+			require.NoError(t, err)
+			require.Equal(t, string(want), string(got))
+		}
+		require.Error(t, errors.Join(update(), update(), update(), update()), "a client that goes on sending is disconnected")
+	})
+}
+
+// closedByMember is a connection that refuses writes, and still has bytes to read.
+type closedByMember struct {
+	net.Conn
+	rest io.Reader
+}
+
+func (c closedByMember) Read(b []byte) (int, error) { return c.rest.Read(b) }
 
 // sender is the connection of a client that sends input and discards the answers.
 type sender struct {
