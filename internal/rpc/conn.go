@@ -362,6 +362,7 @@ func (c *Conn) finish(err error) {
 		}
 	}
 	linger, drained := c.mu.closing && !c.mu.dead, c.mu.err == errDrained
+	c.mu.out.shut = linger
 	c.mu.Unlock()
 	if linger {
 		c.linger(drained)

@@ -297,3 +297,23 @@ func TestStream_SendEndsWithTheConnection(t *testing.T) {
 		c.mu.Unlock()
 	}
 }
+
+// grpc-go doubles its windows while it reads a large answer. A client that moves them up and down pays for each open call.
+func TestSettings_OnlyAGrowingWindowIsFreeWithManyCalls(t *testing.T) {
+	h := start(t, func(o *Options) { o.Limits.ControlBurst, o.Limits.ControlRate = 100, 1 })
+	p := rawDial(t, h)
+	const calls = 50 * callsForAFrame
+	for i := range uint32(calls) {
+		p.headers(2*i+1, "Echo", false)
+	}
+	for size := uint32(128 << 10); size <= 16<<20; size *= 2 {
+		p.fr.WriteSettings(window(size))
+	}
+	p.alive(2*calls + 1)
+	for range 3 {
+		p.fr.WriteSettings(window(1 << 20))
+		p.fr.WriteSettings(window(16 << 20))
+	}
+	p.push()
+	p.wantGoAway(http2.ErrCodeEnhanceYourCalm, "too_many_control_frames")
+}

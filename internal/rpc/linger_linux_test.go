@@ -34,6 +34,18 @@ func TestDrain_DeliversTheLastReplyToASlowClient(t *testing.T) {
 	p.until("the trailers", func(e event) bool { return e.typ == http2.FrameHeaders && e.end })
 }
 
+// The client cannot answer a PING any more, and an attempt to send one would close the socket.
+func TestDrain_KeepaliveDoesNotCutTheLastReply(t *testing.T) {
+	h := start(t, func(o *Options) { o.Limits.WriteStall, o.Limits.KeepaliveInterval = time.Hour, 2*lingerTime })
+	p := drainWithUnsentReply(t, h)
+	for range 6 {
+		time.Sleep(lingerTime / 2)
+		p.fr.WriteWindowUpdate(0, 1)
+		p.push()
+	}
+	p.until("the trailers", func(e event) bool { return e.typ == http2.FrameHeaders && e.end })
+}
+
 func TestDrain_EndsIfTheClientDoesNotRead(t *testing.T) {
 	h := start(t, func(o *Options) { o.Limits.WriteStall = 2 * lingerTime })
 	drainWithUnsentReply(t, h)

@@ -146,14 +146,18 @@ func (c *Conn) onFrame(f http2.Frame) error {
 
 // widenLocked gives all streams the client's new initial window. widest is the largest value in the
 // same SETTINGS frame. widenLocked visits each open call under the lock, so it charges one control
-// token per callsForAFrame calls.
+// token per callsForAFrame calls. Growth by a quarter is free, because grpc-go adapts its windows to the link. It can
+// happen fewer than 50 times on a connection.
 func (c *Conn) widenLocked(window, widest int64) error {
-	for range len(c.mu.calls) / callsForAFrame {
+	o, cost := &c.mu.out, len(c.mu.calls)/callsForAFrame
+	if window >= o.freeWindow+o.freeWindow/4 {
+		o.freeWindow, cost = window, 0
+	}
+	for range cost {
 		if err := c.flood(); err != nil {
 			return err
 		}
 	}
-	o := &c.mu.out
 	for _, call := range c.mu.calls {
 		// The window may become negative, but must not exceed the maximum.
 		if call.sendWindow+widest-o.streamWindow > maxWindow {

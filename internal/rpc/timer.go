@@ -44,7 +44,7 @@ func (c *Conn) onTimer() {
 	defer c.s.wg.Done()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.dead || c.mu.timer == nil {
+	if c.mu.dead || c.mu.out.shut || c.mu.timer == nil {
 		return
 	}
 	c.mu.timerAt = 0

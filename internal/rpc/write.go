@@ -16,12 +16,14 @@ type outbox struct {
 	buf     []byte // the memory of sending, swapped with out
 	writing bool   // a goroutine is writing sending, without the lock
 	blocked bool   // only the writer may use the socket until everything is sent
+	shut    bool   // the sending half is closed; a write would fail, and close the whole socket
 	running bool   // routineWrite was started
 	large   int64  // when to check whether out and buf are still used; 0 for never
 	busy    bool   // a write exceeded quietBuffer since the last check
 
 	window       int64 // free bytes in the client's connection window
 	streamWindow int64 // the client's initial window of a stream
+	freeWindow   int64 // the last streamWindow that cost no tokens; see widenLocked
 	shrinkTable  bool  // the next header block begins with a change of the table size
 
 	small, bulk ring // calls with queued DATA, by size
@@ -37,7 +39,7 @@ type outbox struct {
 }
 
 func newOutbox() outbox {
-	return outbox{window: defaultWindow, streamWindow: defaultWindow}
+	return outbox{window: defaultWindow, streamWindow: defaultWindow, freeWindow: defaultWindow}
 }
 
 // backlog returns the bytes that wait only for the socket. pending adds those that wait for the
@@ -54,7 +56,7 @@ func (o *outbox) replies() int { return o.pending() - o.streamed }
 // once, because that write checks for new output when it ends.
 func (c *Conn) flushLocked() {
 	o := &c.mu.out
-	for !o.writing && !o.blocked && !c.mu.dead {
+	for !o.writing && !o.blocked && !o.shut && !c.mu.dead {
 		c.takeLocked()
 		if len(o.sending) == 0 {
 			return
