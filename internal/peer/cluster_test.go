@@ -318,6 +318,22 @@ func TestRemotesAreBounded(t *testing.T) {
 	}
 }
 
+// A member that joins knows the leader only from its requests, and cannot learn from the log that the leader has moved.
+func TestRemote_FollowsNewURLs(t *testing.T) {
+	leader, joiner := start(t, 1, listen(t)), start(t, 2, listen(t))
+	leader.Advertise([]string{"http://" + member.FreeAddress(t)})
+	require.NoError(t, leader.Add(2, []string{joiner.url}))
+	leader.Send([]*raftpb.Message{beat(1, 2, 0)})
+	soon(t, func() bool { return joiner.got.Load() > 0 })
+
+	leader.Advertise([]string{leader.url})
+	soon(t, func() bool {
+		leader.Send([]*raftpb.Message{beat(1, 2, 0)})
+		joiner.Send([]*raftpb.Message{beat(2, 1, 0)})
+		return leader.got.Load() > 0
+	})
+}
+
 func TestAllURLsAreTried(t *testing.T) {
 	a, b := start(t, 1, listen(t)), start(t, 2, listen(t))
 	nowhere := "http://" + member.FreeAddress(t)

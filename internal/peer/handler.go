@@ -75,13 +75,13 @@ func (t *Transport) fits(w http.ResponseWriter, r *http.Request) bool {
 func short(id string) string { return fmt.Sprintf("%.16s", id) }
 
 // sender returns the ID and the link of the request's sender. The link is nil if the sender is
-// unknown. An unknown sender that sends its URLs is remembered as a remote.
+// unknown. An unknown sender that sends its URLs is remembered as a remote, with the URLs of its latest request.
 func (t *Transport) sender(r *http.Request) (uint64, *link) {
 	id, err := parseID(r.Header.Get(headerFrom))
 	if err != nil {
 		return 0, nil
 	}
-	if t.link(id) == nil && r.Header.Get(headerURLs) != "" {
+	if l := t.link(id); (l == nil || l.remote) && r.Header.Get(headerURLs) != "" {
 		if err := t.AddRemote(id, strings.Split(r.Header.Get(headerURLs), ",")); err != nil && t.saidURLs.now() {
 			t.log.Warn("ignoring invalid peer URLs from unknown sender", zap.String("peer-id", formatID(id)), zap.String("remote-address", r.RemoteAddr), zap.Error(err))
 		}

@@ -128,12 +128,15 @@ func (t *Transport) Add(id uint64, urls []string) error {
 }
 
 // AddRemote lets raft answer a sender that this member does not know as a member yet. Only
-// the pipeline is used. At most maxRemotes senders are remembered.
+// the pipeline is used. At most maxRemotes senders are remembered. For a known remote, the URLs are replaced: this member
+// gets the log with their change only after its answers have arrived.
 func (t *Transport) AddRemote(id uint64, urls []string) error {
 	if err := CheckURLs(urls); err != nil {
 		return err
 	}
-	if id != 0 && id != t.cfg.ID && !t.cfg.Removed(id) {
+	if l := t.link(id); l != nil && l.remote {
+		l.urls.set(urls)
+	} else if id != 0 && id != t.cfg.ID && !t.cfg.Removed(id) {
 		t.join(id, urls, true)
 	}
 	return nil
