@@ -86,12 +86,17 @@ func newConversion(o Options) *conversion {
 	return &conversion{o}
 }
 
-// lockDatabase locks upstream's database against a member of upstream's etcd and against other conversions.
+// lockDatabase locks upstream's database against a member of upstream's etcd and against other conversions. If another
+// process has the lock, the error wraps datadir.ErrInUse.
 func (c *conversion) lockDatabase() (io.Closer, error) {
 	if c.Lock == nil {
 		return io.NopCloser(nil), nil
 	}
-	return c.Lock(c.path(memberDir, databaseFile))
+	lock, err := c.Lock(c.path(memberDir, databaseFile))
+	if errors.Is(err, upstream.ErrLocked) {
+		return nil, fmt.Errorf("%s is %w: is upstream's etcd still running?", c.path(memberDir, databaseFile), datadir.ErrInUse)
+	}
+	return lock, err
 }
 
 // locked calls do with the data directory locked, or returns datadir.ErrInUse. The lock of the database is not enough

@@ -84,7 +84,14 @@ func (c *conversion) toUpstream(target string) error {
 	if err := c.removeReserve(); err != nil {
 		return err
 	}
-	return c.switchOver(io.NopCloser(nil)) // the data has no database of upstream
+	if err := c.switchOver(io.NopCloser(nil)); err != nil { // the data has no database of upstream
+		return err
+	}
+	if c.Log != "" {
+		c.Logger.Warn("the new log is not in --wal-dir: start upstream's etcd without that flag, or replace the files there with those of the new log",
+			zap.String("wal-dir", c.Log), zap.String("new-log", c.path(memberDir, "wal")))
+	}
+	return nil
 }
 
 // removeReserve deletes the file that reserves disk space for a member of this program.
@@ -98,6 +105,9 @@ func (c *conversion) removeReserve() error {
 // writeUpstream writes upstream's directory "member": a database, a snapshot with the members, and a log with the later
 // entries.
 func (c *conversion) writeUpstream(d *datadir.Data, target string) error {
+	if d.Applied.Index == 0 { // the members are only in the log, and neither program would start with such a database
+		return errors.New("the store has no applied entry: start the member once more, and stop it with SIGTERM")
+	}
 	r := d.Recovered
 	entries, err := tailForUpstream(r.Entries[d.Applied.Index-r.Prev.Index:], target)
 	if err != nil {

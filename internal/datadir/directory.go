@@ -58,11 +58,17 @@ type directory struct {
 	warnings []string
 }
 
+// directoryAt returns the directory for the values of --data-dir and --wal-dir. It does not access the disk.
+func directoryAt(disk vfs.FS, path, log string) *directory {
+	return &directory{fs: disk, path: path, home: disk.PathJoin(path, homeDir), log: LogPath(disk, path, log), inside: log == ""}
+}
+
 // openDirectory creates the directory if necessary, locks it, and moves the files of earlier
 // releases to their present places.
 func openDirectory(o *Options) (*directory, error) {
-	disk, path, log := &anchoredFS{FS: Private(o.FS)}, o.Path, o.Log
-	d := &directory{fs: disk, anchored: disk, path: path, home: disk.PathJoin(path, homeDir), log: LogPath(disk, path, log), inside: log == ""}
+	disk, path := &anchoredFS{FS: Private(o.FS)}, o.Path
+	d := directoryAt(disk, path, o.Log)
+	d.anchored = disk
 	if err := disk.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("--data-dir: %w", err)
 	}

@@ -18,6 +18,11 @@ var upstreamSegment = regexp.MustCompile(`^[0-9a-f]{16}-[0-9a-f]{16}\.wal$`)
 // upstreamStore is where upstream keeps its keys, below homeDir.
 const upstreamStore = "snap"
 
+// RefuseUpstream returns the error that Open would return because of files of upstream's etcd. It changes nothing.
+func RefuseUpstream(disk vfs.FS, path, log string) error {
+	return directoryAt(disk, path, log).refuseUpstream()
+}
+
 // refuseUpstream returns an error if the data directory holds data of upstream etcd, or if --wal-dir holds only
 // upstream's log.
 //

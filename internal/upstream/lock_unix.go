@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-// Lock locks the database of a member of upstream's etcd. It fails while that member runs, because
+// Lock locks the database of a member of upstream's etcd. It returns ErrLocked while that member runs, because
 // the member holds the same lock.
 func Lock(path string) (io.Closer, error) {
 	lock, err := lockAs(path, os.O_RDONLY)
@@ -28,7 +28,7 @@ func lockAs(path string, flag int) (io.Closer, error) {
 	}
 	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
 	case errors.Is(err, syscall.EWOULDBLOCK), errors.Is(err, syscall.EACCES):
-		return nil, errors.Join(fmt.Errorf("%s is in use by another process: is upstream's etcd still running? %w", path, err), f.Close())
+		return nil, errors.Join(fmt.Errorf("%s is %w: %w", path, ErrLocked, err), f.Close())
 	case err != nil:
 		return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), f.Close())
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,6 +13,7 @@ import (
 
 	"etcd.alt/api/version"
 	"etcd.alt/internal/convert"
+	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/upstream"
 )
 
@@ -62,9 +64,21 @@ The old data stays in the directory.`,
 		// nothing was converted.
 		same := func(a, b fs.DirEntry) bool { return a.Name() == b.Name() }
 		if after, err := os.ReadDir(*dir); err == nil && !*back && slices.EqualFunc(before, after, same) {
+			if err := checkUnconverted(*dir, *log); err != nil {
+				return &failure{exitError, err}
+			}
 			t.log.Info("nothing to convert: the data directory has no data of upstream's etcd", zap.String("data-dir", *dir))
 		}
 		return nil
 	}
 	return cmd
+}
+
+// checkUnconverted is called for a directory in which nothing was converted. It returns an error if the directory has data of
+// upstream's etcd nevertheless.
+func checkUnconverted(dir, log string) error {
+	if _, err := os.Stat(filepath.Join(dir, "snap", "db")); err == nil {
+		return fmt.Errorf("--data-dir %s has snap/db, as the folder member has: name the directory above it", dir)
+	}
+	return datadir.RefuseUpstream(vfs.Default, dir, log)
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/datadir"
+	"etcd.alt/internal/member"
+	"etcd.alt/internal/upstream"
 )
 
 func TestMigrate_ReportsThatThereIsNothingToConvert(t *testing.T) {
@@ -45,6 +47,58 @@ func TestMigrate_WaitsForAMemberThatStops(t *testing.T) {
 	time.AfterFunc(2*lockRetry, func() { closed <- errors.Join(running.Log.Close(), running.Close()) })
 	run(t, 0, "migrate", "--data-dir", dir, "--to-upstream", "--timeout", "1m")
 	require.NoError(t, <-closed)
+}
+
+func TestMigrate_WaitsForAMemberOfUpstreamThatStops(t *testing.T) {
+	dir := forUpstream(t)
+	running, err := upstream.Lock(filepath.Join(dir, "member", "snap", "db"))
+	require.NoError(t, err)
+	_, errs := run(t, exitError, "migrate", "--data-dir", dir, "--timeout", "1ms")
+	require.Contains(t, errs, "is upstream's etcd still running?")
+	closed := make(chan error, 1)
+	time.AfterFunc(2*lockRetry, func() { closed <- running.Close() })
+	run(t, 0, "migrate", "--data-dir", dir, "--timeout", "1m")
+	require.NoError(t, <-closed)
+}
+
+// forUpstream returns a data directory that was converted for upstream's etcd.
+func forUpstream(t *testing.T) string {
+	dir := filepath.Join(t.TempDir(), "data")
+	run(t, 0, "snapshot", "restore", snapshot(t), "--data-dir", dir)
+	_, errs := run(t, 0, "migrate", "--data-dir", dir, "--to-upstream")
+	require.NotContains(t, errs, "--wal-dir")
+	return dir
+}
+
+func TestMigrate_FailsIfItLeavesDataOfUpstream(t *testing.T) {
+	dir := forUpstream(t)
+	home := filepath.Join(dir, "member")
+	_, errs := run(t, exitError, "migrate", "--data-dir", home)
+	require.Contains(t, errs, "name the directory above it")
+
+	require.NoError(t, os.CopyFS(home, os.DirFS(filepath.Join(dir, "former-member"))))
+	_, errs = run(t, exitError, "migrate", "--data-dir", dir)
+	require.Contains(t, errs, "either may be newer")
+}
+
+// With an empty --wal-dir, upstream's etcd would begin a new log over the converted database.
+func TestMigrate_WarnsThatTheNewLogIsNotInTheWALDir(t *testing.T) {
+	dir, log := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "log")
+	run(t, 0, "snapshot", "restore", snapshot(t), "--data-dir", dir, "--wal-dir", log)
+	_, errs := run(t, 0, "migrate", "--data-dir", dir, "--wal-dir", log, "--to-upstream")
+	require.Contains(t, errs, "the new log is not in --wal-dir")
+}
+
+// A new member that is killed before its first flush has its members only in the log.
+func TestMigrate_RefusesAStoreWithoutAnAppliedEntry(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	d, err := datadir.Open(datadir.Options{FS: vfs.Default, Path: dir,
+		Begin: datadir.NewCluster(1, []member.Member{{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}})})
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+	_, errs := run(t, exitError, "migrate", "--data-dir", dir, "--to-upstream")
+	require.Contains(t, errs, "start the member once more")
+	require.FileExists(t, filepath.Join(dir, "member", "current"))
 }
 
 func TestCommands_WarnOfADirectoryOfAnotherUser(t *testing.T) {
