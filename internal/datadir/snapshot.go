@@ -112,11 +112,12 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, fail
 	if err == nil {
 		err = from.CopyToFormat2(d.copies, dir, adapt)
 	}
+	err = d.CopyError(index, store.Join(err, from.Close()))
 	if errors.Is(err, store.ErrDead) {
 		d.snapshots.stuck.Add(1)
 	}
 	var a *archive
-	if err = store.Join(err, from.Close()); err == nil {
+	if err == nil {
 		a, err = newArchive(d.directory.fs, dir)
 	}
 	if err != nil {
@@ -150,6 +151,15 @@ func (d *Data) OpenCopy(index uint64) (*store.Store, error) {
 	o := d.options.Store
 	o.Dir, o.ReadOnly, o.OnFatal, o.OnFlush, o.AroundCommit = dir, true, nil, nil, nil
 	return store.Open(o)
+}
+
+// CopyError returns the error to report for a failed read of the copy that ends at entry index. If Discard has deleted the copy
+// meanwhile, err would blame its missing files on the disk.
+func (d *Data) CopyError(index uint64, err error) error {
+	if _, gone := d.copyOf(index); err != nil && gone != nil {
+		return fmt.Errorf("datadir: the copy up to entry %d was discarded while it was read", index)
+	}
+	return err
 }
 
 // copyOf returns the directory of the copy that ends at entry index.

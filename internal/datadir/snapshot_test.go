@@ -176,6 +176,29 @@ func TestArchiveFormat2_LimitsItsFailedEngines(t *testing.T) {
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }
 
+// The raft loop discards a copy when the member loses its leadership. The disk is not to blame.
+func TestArchiveFormat2_ADiscardedCopyIsNoFailedEngine(t *testing.T) {
+	d := openMember(t, disk.New(), 1)
+	for revision := range int64(8) { // the tables of a copy are opened when they are read
+		b := d.Store().NewBatch()
+		b.SetRecord(store.Revision{Main: revision + 2}, false, []byte("key"), []byte("record"))
+		b.SetApplied(store.Applied{Index: 9, Term: 3, Revision: revision + 2})
+		require.NoError(t, errors.Join(b.Commit(), d.Store().Flush()))
+	}
+	failed := func(err error) { t.Error(err) }
+	d.options.Room = func(int64) error {
+		d.Discard(9, failed)
+		return nil
+	}
+	for range mostStuck + 1 {
+		_, err := d.Checkpoint()
+		require.NoError(t, err)
+		_, err = d.ArchiveFormat2(9, nil, failed)
+		require.EqualError(t, err, "datadir: the copy up to entry 9 was discarded while it was read")
+	}
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}
+
 func TestReceive_ClosesTheStoreAfterAFailedSync(t *testing.T) {
 	fs := disk.New()
 	d := openMember(t, fs, 1)

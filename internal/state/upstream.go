@@ -27,13 +27,13 @@ func (s *State) OpenDatabase(m *raftpb.SnapshotMetadata, target string) (members
 		members, err = upstream.Members(file.Members())
 	}
 	if err != nil {
-		return nil, nil, errors.Join(err, from.Close())
+		return nil, nil, s.Data.CopyError(m.GetIndex(), errors.Join(err, from.Close()))
 	}
 	r, w := io.Pipe()
 	d := &databaseReader{PipeReader: r, written: make(chan error, 1)}
 	go func() { // ends when all is read or the reader is closed
-		w.CloseWithError(file.WriteDatabase(w))
-		d.written <- from.Close()
+		w.CloseWithError(s.Data.CopyError(m.GetIndex(), file.WriteDatabase(w)))
+		d.written <- s.Data.CopyError(m.GetIndex(), from.Close())
 	}()
 	return members, d, nil
 }
