@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"io"
 	"net"
 	"net/url"
@@ -44,6 +45,20 @@ type Config struct {
 
 // memory is the URL of the listener for clients of NewClient.
 var memory = url.URL{Scheme: "unix", Host: "in-process"}
+
+// ownMemory returns the URL that a member without client listeners publishes. A member with peers adds a hash of its
+// peer URLs, so that a call for one member cannot reach another one.
+func ownMemory(s *server.Config) url.URL {
+	own := memory
+	if len(s.ListenPeerURLs) > 0 {
+		sum := fnv.New64a()
+		for _, u := range s.InitialAdvertisePeerURLs {
+			io.WriteString(sum, u.String())
+		}
+		own.Host += fmt.Sprintf("-%x", sum.Sum64())
+	}
+	return own
+}
 
 // memoryBuffer is the size of the buffer for each direction of an in-memory connection.
 const memoryBuffer = 256 << 10
@@ -91,13 +106,13 @@ func (c *Config) settings(inside net.Listener) (*server.Config, []string, error)
 	if len(c.PeerListeners) > 0 && !s.Given("initial-advertise-peer-urls") {
 		s.InitialAdvertisePeerURLs = s.ListenPeerURLs
 	}
-	s.ListenClientURLs = append(s.ListenClientURLs, memory)
 	if !s.Given("advertise-client-urls") {
 		s.AdvertiseClientURLs = s.ListenClientURLs
-		if len(s.ListenClientURLs) > 1 {
-			s.AdvertiseClientURLs = s.ListenClientURLs[:len(s.ListenClientURLs)-1]
+		if len(s.ListenClientURLs) == 0 {
+			s.AdvertiseClientURLs = []url.URL{ownMemory(s)}
 		}
 	}
+	s.ListenClientURLs = append(s.ListenClientURLs, memory)
 	s.Listen = func(u url.URL) (net.Listener, error) { return open[u.String()], nil }
 	return s, warnings, s.Validate()
 }
@@ -105,6 +120,7 @@ func (c *Config) settings(inside net.Listener) (*server.Config, []string, error)
 // Member is a member that runs in this process.
 type Member struct {
 	inside *bufconn.Listener
+	host   string // of the URL from ownMemory
 	cancel context.CancelFunc
 	ready  chan struct{}
 	done   chan struct{}
@@ -129,6 +145,7 @@ func Start(c Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.host = ownMemory(settings).Host
 	for _, w := range warnings {
 		c.Logger.Warn(w)
 	}
@@ -219,7 +236,8 @@ func (m *Member) WaitReady(ctx context.Context) error {
 
 // NewClient returns a client that reaches this member over an in-memory connection. The endpoints and
 // TLS settings of config are ignored; all other fields are optional. The caller closes the client
-// before the member. Calls that name an endpoint, such as Status, go to that endpoint.
+// before the member. Calls that name an endpoint, such as Status, go to that endpoint. They fail for another member that
+// has no client listeners.
 func (m *Member) NewClient(ctx context.Context, config client.Config) (*client.Client, error) {
 	config.Endpoints, config.TLS, config.GetTLS = []string{memory.String()}, nil, nil
 	config.DialOptions = append(config.DialOptions[:len(config.DialOptions):len(config.DialOptions)],
@@ -232,8 +250,10 @@ func (m *Member) NewClient(ctx context.Context, config client.Config) (*client.C
 func (m *Member) dial(ctx context.Context, address string) (net.Conn, error) {
 	path, unix := strings.CutPrefix(address, "unix:")
 	switch {
-	case unix && path == memory.Host:
+	case unix && (path == memory.Host || path == m.host):
 		return m.inside.DialContext(ctx)
+	case unix && strings.HasPrefix(path, memory.Host+"-"):
+		return nil, fmt.Errorf("embed: %s is another member without client listeners: use a client of that member", path)
 	case unix:
 		return (&net.Dialer{}).DialContext(ctx, "unix", path)
 	}

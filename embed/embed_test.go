@@ -136,6 +136,35 @@ func TestMember_MemoryIsLocked(t *testing.T) {
 	}
 }
 
+// A member must not answer in the place of another one: a comparison of their hashes would always succeed.
+func TestNewClient_CallsToAMemberWithoutClientListeners(t *testing.T) {
+	t.Parallel()
+	addresses := map[string]string{"a": member.FreeAddress(t), "b": member.FreeAddress(t)}
+	clients := map[string]*client.Client{}
+	for name, address := range addresses {
+		_, clients[name] = start(t, embed.Config{Dir: t.TempDir(), Name: name, Flags: []string{
+			"--listen-peer-urls=http://" + address, "--initial-advertise-peer-urls=http://" + address,
+			"--initial-cluster=a=http://" + addresses["a"] + ",b=http://" + addresses["b"],
+		}})
+	}
+	_, err := clients["b"].Put(within(t), "k", "v") // b has published its URL
+	require.NoError(t, err)
+	list, err := clients["a"].MemberList(within(t))
+	require.NoError(t, err)
+	require.Len(t, list.Members, 2)
+	for _, m := range list.Members {
+		status, err := clients[m.Name].Status(within(t), m.ClientURLs[0])
+		require.NoError(t, err)
+		require.Equal(t, m.ID, status.Header.MemberId)
+		if m.Name == "b" {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err = clients["a"].Status(ctx, m.ClientURLs[0])
+			cancel()
+			require.ErrorContains(t, err, "use a client of that member")
+		}
+	}
+}
+
 // A client of one member asks another one of the same program for its status.
 func TestNewClient_CallsToOneEndpoint(t *testing.T) {
 	t.Parallel()
