@@ -202,6 +202,9 @@ func checkChange(data []byte) error {
 }
 
 func checkChangeV2(data []byte) error {
+	if len(data) > large { // see plausible
+		return fmt.Errorf("joint configuration of %d bytes, more than %d", len(data), large)
+	}
 	c := &raftpb.ConfChangeV2{}
 	if err := proto.Unmarshal(data, c); err != nil {
 		return err

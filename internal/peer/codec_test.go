@@ -227,6 +227,13 @@ func TestManySmallPartsAreRefused(t *testing.T) {
 	require.ErrorContains(t, err, "has responses")
 	_, err = parse(append(entries[:2<<20:2<<20], 0x3a))
 	require.Error(t, err)
+	voters := marshal(t, &raftpb.Message{Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+		ConfState: &raftpb.ConfState{Voters: make([]uint64, 1<<10)}}}})
+	_, err = parse(bytes.Repeat(voters, 1<<10))
+	require.ErrorContains(t, err, "has snapshot metadata")
+	_, err = parse(marshal(t, &raftpb.Message{Snapshot: &raftpb.Snapshot{Data: make([]byte, 2<<20)}}))
+	require.NoError(t, err, "upstream's members send their store of the API v2")
+	require.ErrorContains(t, checkChangeV2(bytes.Repeat([]byte{0x12, 0}, 1<<20)), "joint configuration of 2097152 bytes")
 	big := appOf(1, 2, 3, 4, 2, 1<<20)
 	m, err := parse(marshal(t, big))
 	require.NoError(t, err)

@@ -90,27 +90,60 @@ const large = 1 << 20
 // plausible refuses a large message with many small parts. After decoding, each part would use
 // fifty times its bytes.
 func plausible(b []byte) error {
-	for fields, rest := 0, b; len(rest) > 0; fields++ {
-		number, kind, n := protowire.ConsumeTag(rest)
+	fields, metadata := 0, 0
+	inSnapshot := func(number protowire.Number, value []byte) error {
+		if number == metadataField {
+			metadata += len(value) // the decoder merges repeated fields
+		}
+		if metadata > large {
+			return fmt.Errorf("has snapshot metadata of more than %d bytes", large)
+		}
+		return nil
+	}
+	return eachField(b, func(number protowire.Number, value []byte) error {
+		if fields > maxEntries {
+			return fmt.Errorf("more than %d entries", maxEntries)
+		}
+		fields++
+		switch number {
+		case responsesField:
+			return errors.New("has responses, which are for a member's own storage")
+		case snapshotField:
+			return eachField(value, inSnapshot)
+		}
+		return nil
+	})
+}
+
+// Numbers of the fields that contain further messages or lists.
+const (
+	snapshotField  = 9  // Message.snapshot
+	responsesField = 14 // Message.responses
+	metadataField  = 2  // Snapshot.metadata
+)
+
+// eachField calls visit for the fields of an encoded message, and stops at the first error. value is nil unless the field has a length.
+func eachField(b []byte, visit func(number protowire.Number, value []byte) error) error {
+	for len(b) > 0 {
+		number, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
 			return protowire.ParseError(n)
 		}
-		k := protowire.ConsumeFieldValue(number, kind, rest[n:])
-		switch {
-		case k < 0:
+		k := protowire.ConsumeFieldValue(number, kind, b[n:])
+		if k < 0 {
 			return protowire.ParseError(k)
-		case fields > maxEntries:
-			return fmt.Errorf("more than %d entries", maxEntries)
-		case number == responsesField:
-			return errors.New("has responses, which are for a member's own storage")
 		}
-		rest = rest[n+k:]
+		var value []byte
+		if kind == protowire.BytesType {
+			value, _ = protowire.ConsumeBytes(b[n:])
+		}
+		if err := visit(number, value); err != nil {
+			return err
+		}
+		b = b[n+k:]
 	}
 	return nil
 }
-
-// responsesField is the number of the field Message.responses, which has further messages.
-const responsesField = 14
 
 // parse decodes a message. The result does not alias b.
 func parse(b []byte) (*raftpb.Message, error) {
