@@ -170,10 +170,10 @@ func (q *PriorityQueue) take(ctx context.Context, item *client.KeyValue) (taken 
 
 // refused reports whether a removal that has failed with err has certainly left the item in the queue.
 func (q *PriorityQueue) refused(ctx context.Context, item *client.KeyValue, err error) bool {
-	if !errors.Is(err, errs.NoSpace) {
+	if !errors.Is(err, errs.NoSpace) && !errors.Is(err, errs.TooManyRequests) {
 		return errors.Is(err, errs.PermissionDenied)
 	}
-	// The write that exceeds the quota is applied, and still gets this error.
+	// The write that exceeds the quota is applied, and still gets an error. So may a write whose answer finds no room.
 	res, err := q.s.client.Get(ctx, string(item.Key), client.WithCountOnly())
 	return err == nil && res.Count > 0
 }

@@ -67,7 +67,11 @@ func TestQueue_RefusedDequeueReturnsNoItemThatItHasLeft(t *testing.T) {
 		refusal *errs.Error
 		applied bool
 		want    string
-	}{{errs.PermissionDenied, false, ""}, {errs.NoSpace, false, ""}, {errs.NoSpace, true, "job"}} {
+	}{
+		{errs.PermissionDenied, false, ""},
+		{errs.NoSpace, false, ""}, {errs.NoSpace, true, "job"},
+		{errs.TooManyRequests, false, ""}, {errs.TooManyRequests, true, "job"},
+	} {
 		h := &hook{}
 		q := concurrency.NewQueue(session(t, h.connect(t, open(t))), "jobs")
 		require.NoError(t, q.Enqueue(within(t), "job"))
