@@ -66,23 +66,34 @@ func TestRequestProgress_IsRepeatedOnTheNextStream(t *testing.T) {
 
 // A member of etcd 3.4 answers a progress request at once, although a watch that it has just created lacks old events.
 func TestRequestProgress_AnEarlyAnswerSkipsNoEvents(t *testing.T) {
-	resumed := make(chan int64, 1)
-	f := startFake(t, func(c *received) error {
-		if start := c.create(); c.nth == 3 {
-			resumed <- start
-			<-c.ctx.Done()
-			return c.ctx.Err()
-		}
-		c.send(&etcdserverpb.WatchResponse{Header: header(10), Created: true})
-		c.request(&etcdserverpb.WatchRequest{}) // for progress
-		if c.nth == 2 {
-			c.send(&etcdserverpb.WatchResponse{Header: header(10), WatchId: progressOfAll})
-		}
-		return answer(codes.Unavailable, "etcdserver: server stopped")
-	})
-	c := connectTo(t, Config{Endpoints: []string{f.address}})
-	w := c.Watch(within(t, time.Minute), "k", WithRev(5))
-	c.RequestProgress()
-	require.EqualValues(t, 10, (<-w).Header.GetRevision())
-	require.EqualValues(t, 5, <-resumed)
+	for name, answering := range map[string]int{"during the creation": 1, "repeated on the next stream": 2} {
+		t.Run(name, func(t *testing.T) {
+			creating, requested, resumed := make(chan struct{}), make(chan struct{}), make(chan int64, 1)
+			f := startFake(t, func(c *received) error {
+				start := c.create()
+				if c.nth > answering {
+					resumed <- start
+					<-c.ctx.Done()
+					return c.ctx.Err()
+				}
+				if c.nth == 1 {
+					close(creating)
+					<-requested
+				}
+				c.send(&etcdserverpb.WatchResponse{Header: header(10), Created: true})
+				c.request(&etcdserverpb.WatchRequest{}) // for progress
+				if c.nth == answering {
+					c.send(&etcdserverpb.WatchResponse{Header: header(10), WatchId: progressOfAll})
+				}
+				return answer(codes.Unavailable, "etcdserver: server stopped")
+			})
+			c := connectTo(t, Config{Endpoints: []string{f.address}})
+			w := c.Watch(within(t, time.Minute), "k", WithRev(5))
+			<-creating
+			c.RequestProgress()
+			close(requested)
+			require.EqualValues(t, 10, (<-w).Header.GetRevision())
+			require.EqualValues(t, 5, <-resumed)
+		})
+	}
 }

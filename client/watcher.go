@@ -38,7 +38,7 @@ type watcher struct {
 	created int64        // the revision at which the member created it
 	stale   bool         // a progress request was pending when the create request was sent
 	owed    bool         // progress was requested, and the watch has not got the answer
-	early   bool         // owed was set when the create request was sent, and no answer has come since
+	early   bool         // owed was set when the member created the watch, and no answer has come since
 	next    int64        // the first revision that was not delivered; 0 while that is not known
 	shown   bool         // the Created response was delivered
 	parts   []*Event     // events of the fragments received so far

@@ -345,7 +345,7 @@ func (s *watchStream) request() *etcdserverpb.WatchRequest {
 		if !s.awaitsCreation(w) {
 			continue
 		}
-		s.creating, w.stale, w.early = w, s.asked, w.owed
+		s.creating, w.stale = w, s.asked
 		create := proto.Clone(w.request).(*etcdserverpb.WatchCreateRequest)
 		create.StartRevision = w.next
 		return &etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: create}}
@@ -380,7 +380,7 @@ func (s *watchStream) take(res *etcdserverpb.WatchResponse) error {
 			s.cancels = append(s.cancels, res.WatchId)
 			return nil
 		}
-		w.id, w.open, w.created = res.WatchId, true, res.Header.GetRevision()
+		w.id, w.open, w.created, w.early = res.WatchId, true, res.Header.GetRevision(), w.owed
 		s.byID[w.id] = w
 	case res.WatchId == progressOfAll && !res.Canceled:
 		s.asked = false
