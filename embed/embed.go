@@ -46,13 +46,14 @@ type Config struct {
 // memory is the URL of the listener for clients of NewClient.
 var memory = url.URL{Scheme: "unix", Host: "in-process"}
 
-// ownMemory returns the URL that a member without client listeners publishes. A member with peers adds a hash of its
-// peer URLs, so that a call for one member cannot reach another one.
+// ownMemory returns the URL that a member without client listeners publishes. A member with peers adds a hash of its name
+// and peer URLs, so that a call for one member cannot reach another one. After the first start, the advertised ones may be missing.
 func ownMemory(s *server.Config) url.URL {
 	own := memory
 	if len(s.ListenPeerURLs) > 0 {
 		sum := fnv.New64a()
-		for _, u := range s.InitialAdvertisePeerURLs {
+		io.WriteString(sum, s.Name)
+		for _, u := range slices.Concat(s.ListenPeerURLs, s.InitialAdvertisePeerURLs) {
 			io.WriteString(sum, u.String())
 		}
 		own.Host += fmt.Sprintf("-%x", sum.Sum64())

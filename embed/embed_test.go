@@ -140,12 +140,18 @@ func TestMember_MemoryIsLocked(t *testing.T) {
 func TestNewClient_CallsToAMemberWithoutClientListeners(t *testing.T) {
 	t.Parallel()
 	addresses := map[string]string{"a": member.FreeAddress(t), "b": member.FreeAddress(t)}
-	clients := map[string]*client.Client{}
+	dir, clients := t.TempDir(), map[string]*client.Client{}
+	var first []*embed.Member
 	for name, address := range addresses {
-		_, clients[name] = start(t, embed.Config{Dir: t.TempDir(), Name: name, Flags: []string{
+		m, _ := start(t, embed.Config{Dir: filepath.Join(dir, name), Name: name, Flags: []string{
 			"--listen-peer-urls=http://" + address, "--initial-advertise-peer-urls=http://" + address,
 			"--initial-cluster=a=http://" + addresses["a"] + ",b=http://" + addresses["b"],
 		}})
+		first = append(first, m)
+	}
+	require.NoError(t, errors.Join(first[0].WaitReady(within(t)), first[1].WaitReady(within(t)), first[0].Close(), first[1].Close()))
+	for name, address := range addresses { // a restart needs no --initial flags
+		_, clients[name] = start(t, embed.Config{Dir: filepath.Join(dir, name), Name: name, Flags: []string{"--listen-peer-urls=http://" + address}})
 	}
 	_, err := clients["b"].Put(within(t), "k", "v") // b has published its URL
 	require.NoError(t, err)
