@@ -112,9 +112,12 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, fail
 	if err == nil {
 		err = from.CopyToFormat2(d.copies, dir, adapt)
 	}
-	err = d.CopyError(index, store.Join(err, from.Close()))
-	if errors.Is(err, store.ErrDead) {
+	closed := from.Close()
+	if errors.Is(err, store.ErrDead) && !errors.Is(closed, store.ErrDead) { // the engine of the second copy has failed
 		d.snapshots.stuck.Add(1)
+		err = store.Join(err, closed)
+	} else {
+		err = d.CopyError(index, store.Join(err, closed))
 	}
 	var a *archive
 	if err == nil {

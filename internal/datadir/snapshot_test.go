@@ -199,6 +199,26 @@ func TestArchiveFormat2_ADiscardedCopyIsNoFailedEngine(t *testing.T) {
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }
 
+func TestArchiveFormat2_ADiscardedCopyHidesNoFailedWrite(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 1)
+	archiveOf(t, d)
+	failed := func(err error) { t.Error(err) }
+	_, err := d.ArchiveFormat2(9, func(*store.Store) error {
+		d.Discard(9, failed)
+		fs.Inject(func(op disk.Op, name string) error {
+			if op == disk.OpWrite && strings.Contains(name, copyPrefix) && strings.HasSuffix(name, ".sst") {
+				return syscall.EIO
+			}
+			return nil
+		})
+		return nil
+	}, failed)
+	require.ErrorIs(t, err, syscall.EIO)
+	require.EqualValues(t, 1, d.snapshots.stuck.Load())
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}
+
 func TestReceive_ClosesTheStoreAfterAFailedSync(t *testing.T) {
 	fs := disk.New()
 	d := openMember(t, fs, 1)
