@@ -61,7 +61,10 @@ func (d *directory) refuseUpstream() error {
 		return fmt.Errorf("--data-dir %[1]s holds data of this program (%[2]s, %[3]s*, %[4]s/) and, in %[5]s/, a cluster of upstream etcd that was begun beside it: "+
 			"move %[5]s/ away to go on with the data of this program, or move the others away to go on with upstream etcd",
 			d.path, currentFile, storePrefix, releasedLog, homeDir)
-	case foreign || store:
+	case foreign && !store:
+		return fmt.Errorf("--data-dir %s holds data of upstream etcd (%s/), but its database %s is missing: copy the whole directory of the member",
+			d.path, homeDir, d.upstreamDatabase())
+	case store:
 		return fmt.Errorf("--data-dir %s holds data of upstream etcd (%s/), and none of this program: "+
 			"use upstream's tools on it, or convert it with etcdutl migrate --data-dir %[1]s", d.path, homeDir)
 	}

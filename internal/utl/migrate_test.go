@@ -79,6 +79,11 @@ func TestMigrate_FailsIfItLeavesDataOfUpstream(t *testing.T) {
 	require.NoError(t, os.CopyFS(home, os.DirFS(filepath.Join(dir, "former-member"))))
 	_, errs = run(t, exitError, "migrate", "--data-dir", dir)
 	require.Contains(t, errs, "either may be newer")
+
+	dir = forUpstream(t)
+	require.NoError(t, os.Remove(filepath.Join(dir, "member", "snap", "db")))
+	_, errs = run(t, exitError, "migrate", "--data-dir", dir)
+	require.Contains(t, errs, "db is missing")
 }
 
 // With an empty --wal-dir, upstream's etcd would begin a new log over the converted database.
