@@ -266,14 +266,15 @@ func (l *Lessor) TimeToLiveHere(ctx context.Context, id int64, keys bool) (*etcd
 	if err := l.c.Proposer.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	view := l.c.View().Leases
 	c := l.c.Clock
 	c.mu.Lock()
 	k := l.keeperLocked()
 	var left time.Duration
+	var tracked bool
 	if k != nil {
-		left, _ = k.Left(id, c.now())
+		left, tracked = k.Left(id, c.now())
 	}
+	view := l.c.View().Leases // under the lock, so it is at least as new as the Keeper
 	c.mu.Unlock()
 	one, ok := view.Get(id)
 	switch {
@@ -281,6 +282,8 @@ func (l *Lessor) TimeToLiveHere(ctx context.Context, id int64, keys bool) (*etcd
 		return nil, errs.NotPrimaryLessor
 	case !ok:
 		return nil, errs.LeaseNotFound
+	case !tracked: // the grant is published, and Clock.Applied is about to be called
+		left = time.Duration(one.TTL) * time.Second
 	}
 	res := &etcdserverpb.LeaseTimeToLiveResponse{ID: id, TTL: int64(left / time.Second), GrantedTTL: one.TTL}
 	if keys {
@@ -312,7 +315,9 @@ func (l *Lessor) ByExpiry(v *lease.View) []int64 {
 		c.mu.Lock()
 		if k, now := l.keeperLocked(), c.now(); k != nil {
 			for i := range some {
-				some[i].in, _ = k.Left(some[i].id, now)
+				if left, tracked := k.Left(some[i].id, now); tracked {
+					some[i].in = left
+				}
 			}
 		}
 		c.mu.Unlock()

@@ -429,3 +429,18 @@ func TestTimeToLive_NeedsAMajority(t *testing.T) {
 		require.ErrorIs(t, err, errs.TimeoutWaitAppliedIndex)
 	})
 }
+
+// A grant is published before the Clock learns of it. A TTL of 0 would mean that the lease has expired.
+func TestTimeToLive_OfALeaseThatTheClockLacks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := lead(t, 2)
+		m.grant(1, 60)
+		m.grant(2, 30)
+		m.tick()
+		m.c.Clock.Applied([]lease.Change{{Kind: lease.Revoked, ID: 1}})
+		res, err := m.TimeToLive(t.Context(), 1, false)
+		require.NoError(t, err)
+		require.EqualValues(t, 60, res.TTL)
+		require.Equal(t, []int64{2, 1}, m.ByExpiry(m.c.View().Leases))
+	})
+}
