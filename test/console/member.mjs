@@ -47,18 +47,35 @@ export const patience = 120_000;
 export const base64 = (text) => Buffer.from(text).toString('base64');
 
 export class Member {
+  /** Returns a member that has a directory and ports, and is not started. */
+  static async #named(name) {
+    return Object.assign(new Member(), { name, url: `http://127.0.0.1:${await freePort()}`, secure: `https://127.0.0.1:${await freePort()}`, peer: `http://127.0.0.1:${await freePort()}`, dir: mkdtempDisposableSync(join(tmpdir(), 'console-')) });
+  }
+
+  /** Starts this member as one of members. */
+  #runAmong(members, state) {
+    this.flags = ['--name', this.name, '--data-dir', join(this.dir.path, 'data'), '--unsafe-no-fsync', '--listen-client-urls', `${this.url},${this.secure}`, '--auto-tls', '--advertise-client-urls', this.url,
+      '--heartbeat-interval', '200', '--election-timeout', '2000', '--listen-peer-urls', this.peer, '--initial-advertise-peer-urls', this.peer,
+      '--initial-cluster', members.map((m) => `${m.name}=${m.peer}`).join(','), '--initial-cluster-state', state, '--log-level', 'error'];
+    this.run();
+  }
+
   /** Starts the members of a new cluster, and resolves when all of them serve clients. */
   static async cluster(size) {
     const members = [];
-    for (let i = 0; i < size; i++) members.push(Object.assign(new Member(), { name: `m${i + 1}`, url: `http://127.0.0.1:${await freePort()}`, secure: `https://127.0.0.1:${await freePort()}`, peer: `http://127.0.0.1:${await freePort()}`, dir: mkdtempDisposableSync(join(tmpdir(), 'console-')) }));
-    const cluster = members.map((m) => `${m.name}=${m.peer}`).join(',');
-    for (const m of members) {
-      m.flags = ['--name', m.name, '--data-dir', join(m.dir.path, 'data'), '--unsafe-no-fsync', '--listen-client-urls', `${m.url},${m.secure}`, '--auto-tls', '--advertise-client-urls', m.url,
-        '--heartbeat-interval', '200', '--election-timeout', '2000', '--listen-peer-urls', m.peer, '--initial-advertise-peer-urls', m.peer, '--initial-cluster', cluster, '--log-level', 'error'];
-      m.run();
-    }
+    for (let i = 0; i < size; i++) members.push(await Member.#named(`m${i + 1}`));
+    for (const m of members) m.#runAmong(members, 'new');
     await Promise.all(members.map((m) => m.ready()));
     return members;
+  }
+
+  /** Adds a learner to the cluster that has only this member, and resolves to it when it serves clients. */
+  async addLearner() {
+    const learner = await Member.#named('learner');
+    await this.call('cluster/member/add', { peerURLs: [learner.peer], isLearner: true });
+    learner.#runAmong([this, learner], 'existing');
+    await learner.ready();
+    return learner;
   }
 
   static async start() { return (await Member.cluster(1))[0]; }

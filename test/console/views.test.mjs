@@ -94,9 +94,62 @@ describe('console', { concurrency: 3 }, () => {
         await button(page, 'Disarm').click();
         await page.getByRole('dialog').getByRole('button', { name: 'Disarm' }).click();
         await sees(page, 'The cluster works, but');
+        await members[1].kill();
+        await sees(page, 'The cluster does not work.');
+        await sees(page, 'The alarms are not known');
+        assert.equal(await page.locator('.member').count(), 3);
+        await page.route('**/v3/maintenance/status', (route) => route.fulfill({ status: 503, json: { code: 14, message: 'out of order' } }));
+        await sees(page, 'out of order');
+        assert.equal(await page.locator('.health').count(), 0, 'no verdict of an earlier time stays');
       }, { expected: /ERR_|50[34]/ });
     } finally {
       for (const m of members) await m.stop();
+    }
+  });
+
+  test('cluster: a learner shows itself', async () => {
+    const voter = await Member.start();
+    const learner = await voter.addLearner();
+    try {
+      await open(learner, 'cluster', async (page) => {
+        await sees(page, 'Open the console of a voting member.');
+        await page.locator('.member .badge', { hasText: 'Learner' }).waitFor();
+      }, { expected: /status of [45]0/ });
+    } finally {
+      await Promise.all([voter.stop(), learner.stop()]);
+    }
+  });
+
+  test('a new key gets another name after a conflict', async () => {
+    await member.put('taken', 'theirs');
+    await open(member, 'keys?new=taken', async (page) => {
+      const name = page.locator('#new-key');
+      await value(page).fill('mine');
+      await button(page, 'Save').click();
+      await button(page, 'Edit mine').waitFor();
+      assert.equal(await name.isEditable(), false);
+      await button(page, 'Edit mine').click();
+      await name.fill('not taken');
+      await button(page, 'Save').click();
+      await page.getByRole('heading', { name: 'not taken' }).waitFor();
+      assert.deepEqual([await member.get('taken'), await member.get('not taken')], ['theirs', 'mine']);
+    });
+  });
+
+  test('JSON keeps its layout', async () => {
+    for (const [i, [before, after]] of [
+      ['{\r\n    "a": [1, 2]\r\n}\r\n', '{\r\n    "a": [7, 2]\r\n}\r\n'],
+      ['{"a":[1,2]}\n', '{"a":[7,2]}\n'],
+      ['{"a": [2, 3]}\n', '{"a": [2, 3]}\n'],
+    ].entries()) {
+      await member.put(`layout${i}`, before);
+      await open(member, `keys?key=layout${i}`, async (page) => {
+        await button(page, 'Edit').click();
+        await value(page).fill((await value(page).inputValue()).replace('1', '7'));
+        await button(page, 'Save').click();
+        await sees(page, 'Saved.');
+        assert.equal(await member.get(`layout${i}`), after);
+      });
     }
   });
 

@@ -6,7 +6,7 @@ import { view as difference } from './diff.js';
 import { confirm, empty, h, notice, renew, repeat, toast } from './dom.js';
 import { History, decode, readKey } from './history.js';
 import { address, draft, go } from './router.js';
-import { bestForm, comparable, comparables, forms, readOnly } from './value.js';
+import { bestForm, comparable, comparables, editable, forms, readOnly } from './value.js';
 
 /** Values above this size are shown in part. */
 const mostShown = 256 << 10;
@@ -56,7 +56,7 @@ function valueView(raw, form) {
 function editor({ raw, original, form, save, cancel }) {
   let current = form;
   const problem = h('p', { class: 'problem', role: 'alert' });
-  const text = h('textarea', { class: 'value', spellcheck: 'false', autocapitalize: 'off', autocomplete: 'off', 'aria-label': 'Value', value: forms[form].show(raw) ?? '', oninput: () => { draft.unsaved = true; problem.textContent = ''; } });
+  const text = h('textarea', { class: 'value', spellcheck: 'false', autocapitalize: 'off', autocomplete: 'off', 'aria-label': 'Value', value: editable(form, raw) ?? '', oninput: () => { draft.unsaved = true; problem.textContent = ''; } });
   const parsed = () => forms[current].parse(text.value, original ?? '');
   const forChoice = h('div');
   const attempt = (work) => {
@@ -70,7 +70,7 @@ function editor({ raw, original, form, save, cancel }) {
   };
   const choose = () => renew(forChoice, choice('Form of the value', Object.entries(forms).map(([id, f]) => [id, f.name]), current, (next) => attempt(() => {
     const now = parsed();
-    const shown = now === '' ? '' : forms[next].show(now);
+    const shown = now === '' ? '' : editable(next, now);
     const why = shown === null ? `The text cannot be shown as ${forms[next].name}.` : readOnly(next, now);
     if (why) throw new Error(why);
     text.value = shown;
@@ -227,8 +227,8 @@ export class Detail {
     focus();
   }
 
-  /** Stores a value over the version kv. Returns true if it is saved and its key is still selected. */
-  async save(kv, value) {
+  /** Stores a value over the version kv. Returns true if it is saved and its key is still selected. After a conflict, back reopens the editor. */
+  async save(kv, value, back) {
     const { key, signal } = this.shown;
     const { saved, current } = await put(key, value, kv?.modified ?? 0);
     if (saved && !kv?.modified) this.changed(key);
@@ -250,7 +250,7 @@ export class Detail {
       mine: value, current,
       overwrite: () => this.save(current, value).catch((error) => toast(error.message)),
       discard: () => this.show(this.key),
-      back: () => this.edit(next, value),
+      back: back ?? (() => this.edit(next, value)),
     }));
     return false;
   }
@@ -277,7 +277,7 @@ export class Detail {
     const status = h('div', { role: 'status' });
     const body = h('div', { class: 'body' });
     const bar = h('div');
-    const { element } = editor({
+    const { element, focus } = editor({
       raw: '', form: 'text', original: '',
       save: async (value) => {
         if (!name.value) {
@@ -287,12 +287,22 @@ export class Detail {
         if (signal.aborted) return false;
         this.key = read(name.value);
         Object.assign(this, { status, body, bar, shown: { key: this.key, signal } });
-        const saved = await this.save(undefined, value);
-        if (saved) go('keys', { key: this.key });
-        return saved;
+        name.readOnly = true; // a conflict is about this name, and only this editor reads the field
+        try {
+          const saved = await this.save(undefined, value, reopen);
+          if (saved) go('keys', { key: this.key });
+          return saved;
+        } finally {
+          name.readOnly = !element.isConnected;
+        }
       },
       cancel: () => go('keys'),
     });
+    const reopen = () => {
+      name.readOnly = false;
+      body.replaceChildren(element);
+      focus();
+    };
     body.append(element);
     this.put(h('a', { class: 'back', href: address('keys') }, '‹ All keys'), h('h2', {}, 'New key'), h('label', { class: 'field' }, 'Key', name), status, body);
     name.focus();

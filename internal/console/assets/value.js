@@ -23,6 +23,8 @@ const asText = {
   parse: (text, original) => fromText(/\r\n/.test(original) ? text.replace(/\r?\n/g, '\r\n') : text),
 };
 
+const oneLine = (raw) => !raw.trim().includes('\n');
+
 const looksLikeYAML = (text) => /^(---|[\w."'\/-]+:(\s|$)|- )/m.test(text) && /\n/.test(text.trim());
 
 export const forms = {
@@ -30,10 +32,11 @@ export const forms = {
   json: {
     name: 'JSON',
     show: (raw) => { const node = tree(raw); return node && pretty(node); },
-    // A value that was on one line stays so.
+    // A value that was on one line stays so, with the white space at its end.
     parse: (text, original) => {
       const node = parse(text);
-      return fromText(original && !original.trim().includes('\n') ? compact(node) : text);
+      if (!original || !oneLine(original)) return asText.parse(text, original);
+      return pretty(node) === forms.json.show(original) ? original : fromText(compact(node)) + /[ \t\r\n]*$/.exec(original.slice(-80))[0];
     },
   },
   yaml: {
@@ -58,6 +61,12 @@ export const forms = {
 
 /** Returns the form in which a value reads best. */
 export const bestForm = (raw) => ['json', 'yaml', 'text'].find((form) => forms[form].show(raw) !== null) ?? 'hex';
+
+/** Returns the text with which an editor begins, as show does. JSON of several lines keeps its layout. */
+export function editable(form, raw) {
+  const shown = forms[form].show(raw);
+  return form === 'json' && shown !== null && !oneLine(raw) ? toText(raw) : shown;
+}
 
 /** Returns why a value cannot be edited in a form, or a false value if it can. */
 export function readOnly(form, raw) {

@@ -45,12 +45,16 @@ function lagOf(id, state, leader) {
 }
 
 async function read(signal) {
-  const [list, status, alarm, health] = await Promise.all([
-    call('v3/cluster/member/list', { linearizable: false }, signal),
+  const [status, health, listed, alarm] = await Promise.all([
     call('v3/maintenance/status', {}, signal),
-    call('v3/maintenance/alarm', { action: 'GET' }, signal),
     page('health', signal).then((text) => JSON.parse(text)),
+    call('v3/cluster/member/list', { linearizable: false }, signal).catch((error) => ({ error })),
+    call('v3/maintenance/alarm', { action: 'GET' }, signal).catch((error) => ({ error })), // it needs a leader
   ]);
+  if (listed.error && !status.isLearner) throw listed.error;
+  const list = listed.error ? { header: status.header, members: [{ ID: status.header.member_id, name: 'This learner', isLearner: true }] } : listed;
+  const missing = listed.error ? 'A learner lists neither the other members nor the alarms. Open the console of a voting member.'
+    : alarm.error && `The alarms are not known: ${alarm.error.message}`;
   const own = hex(list.header.member_id);
   const members = await Promise.all((list.members ?? []).map(async (m) => {
     const id = hex(m.ID);
@@ -64,7 +68,7 @@ async function read(signal) {
     m.lag = lagOf(m.id, m.state, leader);
     m.reached = m.own || m.state !== null || self?.state?.connected[m.id] === true;
   }
-  return { members, self, status, health, alarms: alarm.alarms ?? [], cluster: hex(list.header.cluster_id), revision: status.header.revision };
+  return { members, self, status, health, missing, alarms: alarm.alarms ?? [], cluster: hex(list.header.cluster_id), revision: status.header.revision };
 }
 
 const fact = (name, ...value) => h('div', {}, h('dt', {}, name), h('dd', {}, value));
@@ -102,7 +106,7 @@ export function mount(root, signal) {
   const draw = async () => {
     const mine = ++turn;
     try {
-      const { members, self, status, health, alarms: raised, cluster, revision } = await read(signal);
+      const { members, self, status, health, missing, alarms: raised, cluster, revision } = await read(signal);
       if (mine !== turn) return;
       const lost = members.filter((m) => !m.reached).length;
       const well = health.health === 'true';
@@ -112,6 +116,7 @@ export function mount(root, signal) {
         h('strong', {}, well ? (lost ? `The cluster works, but ${plural(lost, 'member')} cannot be reached.` : 'The cluster is healthy.') : 'The cluster does not work.'),
         !well && h('span', {}, ` ${health.reason}`)));
       renew(body,
+        missing && notice('info', missing),
         ...raised.map((a) => alarmOf(a, members, draw)),
         h('dl', { class: 'figures' },
           fact('Keys', count(self?.state?.keys)),
@@ -122,7 +127,9 @@ export function mount(root, signal) {
         h('h2', {}, plural(members.length, 'member')),
         h('ul', { class: 'members' }, members.sort((a, b) => (a.name ?? '').localeCompare(b.name ?? '')).map(card)));
     } catch (error) {
-      if (!quiet(error, signal) && mine === turn) body.replaceChildren(notice('bad', error.message));
+      if (quiet(error, signal) || mine !== turn) return;
+      say(verdict, notice('bad', error.message));
+      body.replaceChildren();
     }
   };
   repeat(3000, signal, draw);
