@@ -286,3 +286,27 @@ func TestSlowDisk_CompactionDelaysNoWrites(t *testing.T) {
 	require.EqualValues(t, -1, h.Compacted, "the hash is from before the compaction")
 	require.NoError(t, <-compacted)
 }
+
+// The read barrier of the only voter does not wait for its stages.
+func TestSlowDisk_OnlyVoterIsUnhealthyWhileItsWritesHang(t *testing.T) {
+	t.Parallel()
+	c := testConfig(t)
+	m := start(t, c)
+	require.NoError(t, put(t, dial(t, m), "cold", 10))
+	require.NoError(t, m.Close())
+
+	fs := &gateFS{FS: vfs.Default, suffix: segment.Suffix, waited: make(chan struct{}, 1)}
+	m = startWith(t, c, onDisk(fs))
+	conn := dial(t, m)
+	fs.mu.Lock()
+	open := sync.OnceFunc(fs.mu.Unlock)
+	defer open()
+	_, err := call[emptypb.Empty](t, conn, "KV/Put", &etcdserverpb.PutRequest{Key: []byte("cold"), PrevKv: true})
+	require.ErrorContains(t, err, "request timed out")
+	require.Eventually(t, func() bool {
+		err := m.health.LinearizableRead(t.Context())
+		return err != nil && strings.Contains(err.Error(), "check the disk")
+	}, time.Minute, 10*time.Millisecond)
+	open()
+	require.Eventually(t, func() bool { return m.health.LinearizableRead(t.Context()) == nil }, time.Minute, 10*time.Millisecond)
+}

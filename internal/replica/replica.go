@@ -151,6 +151,9 @@ func (r *Replica) Ticks() int64 { return r.core.Ticks() }
 // Stalled calls Core.Stalled.
 func (r *Replica) Stalled() bool { return r.core.Stalled() }
 
+// StageStalled calls Core.StageStalled.
+func (r *Replica) StageStalled() bool { return r.core.StageStalled() }
+
 // Blocked calls Core.Blocked.
 func (r *Replica) Blocked() bool { return r.core.Blocked() }
 

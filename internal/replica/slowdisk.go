@@ -20,6 +20,10 @@ const longApply = 10
 // but its state falls behind as if it had none. The only voter of a cluster is never stalled, because no other member can go on.
 func (r *Core) Stalled() bool { return r.Blocked() || r.stalled.Load() && !r.soleVoter.Load() }
 
+// StageStalled reports whether the append or the apply stage has waited for the disk for RequestTicks. Unlike Stalled, it also
+// applies to the only voter.
+func (r *Core) StageStalled() bool { return r.stalled.Load() }
+
 // Blocked reports whether the member is stalled because the loop itself waits. The leader in its status may then be outdated.
 func (r *Core) Blocked() bool { return r.blocked.Load() && !r.soleVoter.Load() }
 

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/machine"
@@ -9,6 +10,8 @@ import (
 
 // healthKey is the key that health checks read. It need not exist.
 var healthKey = &etcdserverpb.RangeRequest{Key: []byte("health"), Limit: 1}
+
+var errStalled = errors.New("the log or the store has made no progress for the timeout of a request: check the disk")
 
 // HasLeader reports whether a leader is known.
 func (s *Service) HasLeader() bool { return s.c.Replica.Status().Leader != 0 }
@@ -40,8 +43,11 @@ func (s *Service) SerializableRead() error {
 }
 
 // LinearizableRead reads one key after a read barrier. It blocks until the read is done or ctx
-// ends.
+// ends. It fails while writes wait too long for the disk: the barrier of the only voter would not wait for them.
 func (s *Service) LinearizableRead(ctx context.Context) error {
+	if s.c.Replica.StageStalled() {
+		return errStalled
+	}
 	if err := s.proposer.Barrier(ctx); err != nil {
 		return err
 	}
