@@ -68,6 +68,8 @@ func (m *Member) sayWaiting() {
 	switch {
 	case s.Leader == 0 && s.LastIndex == 0: // a member that joins does not know the leader as a member yet
 		why = "this member has not received entries or a snapshot from a leader"
+		fields = append(fields, hexID("member-id", m.state.Data.Identity.MemberID),
+			zap.String("advice", "if the member was removed and added again, this ID is outdated: stop it, and delete its data"))
 	case s.Leader == 0:
 		why = "the members have no leader"
 		fields = append(fields, zap.Uint64("last-term", s.LastTerm), zap.Uint64("last-index", s.LastIndex))

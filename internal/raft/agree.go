@@ -28,8 +28,9 @@ import (
 // before it. A leader that has compacted the entry sends the copy in its proof (proof.go).
 
 // ErrDiverged stops a member if its log contradicts the log of its leader. The data of this
-// member, or of others, was restored from an old copy.
-var ErrDiverged = errors.New("raft: this member has committed what the leader does not know: a member was restored from an old copy of its data")
+// member, or of others, was restored from an old copy. Or the leader belongs to the cluster that a forced start has left.
+var ErrDiverged = errors.New("raft: this member has committed what the leader does not know: " +
+	"a member was restored from an old copy of its data, or the old cluster still runs after --force-new-cluster")
 
 // ErrLogLost stops a member that has lost entries which it had acknowledged.
 var ErrLogLost = errors.New("the log was lost")

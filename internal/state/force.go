@@ -24,8 +24,11 @@ func (s *State) ForceNewCluster() (gone []member.Member, err error) {
 		return nil, err
 	}
 	own, ok := members.Get(self)
-	if !ok {
-		return nil, fmt.Errorf("member %x is not in the cluster that it was of", self)
+	switch {
+	case !ok && members.IsRemoved(self):
+		return nil, fmt.Errorf("member %x was removed from its cluster: use a remaining member or a backup", self)
+	case !ok:
+		return nil, fmt.Errorf("member %x has not received the data of its cluster: use another member or a backup", self)
 	}
 	var changes []*raftpb.ConfChange
 	if own.Learner {

@@ -46,3 +46,18 @@ func TestForceNewCluster_SurvivesAPowerCut(t *testing.T) {
 	require.Equal(t, last.GetIndex(), s.Data.Recovered.HardState.GetCommit())
 	require.NoError(t, stop(s))
 }
+
+func TestForceNewCluster_NamesTheReasonOfARefusal(t *testing.T) {
+	_, err := joining(t, 1, 2).ForceNewCluster()
+	require.ErrorContains(t, err, "member 2 has not received the data of its cluster")
+
+	s := installed(t)
+	a, _, err := s.Data.Store().Applied()
+	require.NoError(t, err)
+	change, err := proto.Marshal(member.Remove(s.Data.Identity.MemberID))
+	require.NoError(t, err)
+	s.Data.Applied, s.Data.Recovered.Prev = a, wal.Position{Index: a.Index, Term: a.Term}
+	s.Data.Recovered.Entries = []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Index: new(a.Index + 1), Term: &a.Term, Data: change}}
+	_, err = s.ForceNewCluster()
+	require.ErrorContains(t, err, "was removed from its cluster")
+}

@@ -12,7 +12,8 @@ import (
 
 // ErrForked is returned by Install for a snapshot that lacks entries that this member has
 // applied. The snapshot is not installed.
-var ErrForked = errors.New("the snapshot lacks what this member has committed: a member was restored from an old copy of its data")
+var ErrForked = errors.New("the snapshot lacks what this member has committed: " +
+	"a member was restored from an old copy of its data, or the old cluster still runs after --force-new-cluster")
 
 // comparedRecords is the number of records of each state that are compared. They are taken from the
 // end of the history, where diverged histories differ.
