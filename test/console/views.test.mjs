@@ -101,6 +101,10 @@ describe('console', { concurrency: 3 }, () => {
         await page.route('**/v3/maintenance/status', (route) => route.fulfill({ status: 503, json: { code: 14, message: 'out of order' } }));
         await sees(page, 'out of order');
         assert.equal(await page.locator('.health').count(), 0, 'no verdict of an earlier time stays');
+        await page.unroute('**/v3/maintenance/status');
+        await sees(page, 'The cluster does not work.');
+        await members[0].kill();
+        await page.locator('.health').waitFor({ state: 'detached' });
       }, { expected: /ERR_|50[34]/ });
     } finally {
       for (const m of members) await m.stop();

@@ -127,8 +127,8 @@ export function mount(root, signal) {
         h('h2', {}, plural(members.length, 'member')),
         h('ul', { class: 'members' }, members.sort((a, b) => (a.name ?? '').localeCompare(b.name ?? '')).map(card)));
     } catch (error) {
-      if (quiet(error, signal) || mine !== turn) return;
-      say(verdict, notice('bad', error.message));
+      if (signal.aborted || mine !== turn) return;
+      say(verdict, quiet(error, signal) ? [] : notice('bad', error.message)); // the page reports quiet errors elsewhere
       body.replaceChildren();
     }
   };
