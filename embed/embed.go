@@ -25,7 +25,7 @@ import (
 type Config struct {
 	// Dir is the data directory, unless Flags name another one. It is created if it does not exist.
 	Dir string
-	// Name is the name of the member in its cluster; "default" if it is empty.
+	// Name is the name of the member in its cluster; "default" if it is empty. Give each member its own name, at each start.
 	Name string
 	// Flags are further settings, as on the command line of the program etcd. The flags for log output
 	// have no effect; see Logger.

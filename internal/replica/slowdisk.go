@@ -17,11 +17,11 @@ type slowDisk struct {
 const longApply = 10
 
 // Stalled reports whether the loop or one of its stages has waited for the disk for RequestTicks. The member may know its leader,
-// but its state falls behind as if it had none. The only voter of a cluster is never stalled, because no other member can go on.
+// but its state falls behind as if it had none. It is false for the only voter of a cluster, because no other member can go on.
 func (r *Core) Stalled() bool { return r.Blocked() || r.stalled.Load() && !r.soleVoter.Load() }
 
-// StageStalled reports whether the append or the apply stage has waited for the disk for RequestTicks. Unlike Stalled, it also
-// applies to the only voter.
+// StageStalled reports whether the append or the apply stage has waited for the disk for RequestTicks, or has exceeded longApply.
+// Unlike Stalled, it also applies to the only voter.
 func (r *Core) StageStalled() bool { return r.stalled.Load() }
 
 // Blocked reports whether the member is stalled because the loop itself waits. The leader in its status may then be outdated.

@@ -11,7 +11,7 @@ import (
 // healthKey is the key that health checks read. It need not exist.
 var healthKey = &etcdserverpb.RangeRequest{Key: []byte("health"), Limit: 1}
 
-var errStalled = errors.New("the log or the store has made no progress for the timeout of a request: check the disk")
+var errStalled = errors.New("a write, a very large request or the install of a snapshot exceeds the timeout of a request: check the disk")
 
 // HasLeader reports whether a leader is known.
 func (s *Service) HasLeader() bool { return s.c.Replica.Status().Leader != 0 }
