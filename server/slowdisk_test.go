@@ -140,6 +140,19 @@ func TestSlowDisk_FlushDelaysNoCalls(t *testing.T) {
 	}
 }
 
+// withHangingRead returns a member with a key that is only on the disk. Reads of its value wait until open is called.
+func withHangingRead(t *testing.T, key string) (m *Member, fs *gateFS, open func()) {
+	c := testConfig(t)
+	m = start(t, c)
+	require.NoError(t, put(t, dial(t, m), key, 10))
+	require.NoError(t, m.Close())
+
+	fs = &gateFS{FS: vfs.Default, suffix: segment.Suffix, waited: make(chan struct{}, 1)}
+	m = startWith(t, c, onDisk(fs))
+	fs.mu.Lock()
+	return m, fs, sync.OnceFunc(fs.mu.Unlock)
+}
+
 // A write may need a value from the disk. Meanwhile the raft loop must run, or a leader would send no heartbeats.
 func TestSlowDisk_ReadOfAWriteDoesNotBlockRaft(t *testing.T) {
 	t.Parallel()
@@ -162,17 +175,9 @@ func TestSlowDisk_ReadOfAWriteDoesNotBlockRaft(t *testing.T) {
 		"conflict":       {"KV/Txn", putIf(etcdserverpb.Compare_VERSION, rangeOp(&etcdserverpb.RangeRequest{Key: key}))},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := testConfig(t)
-			m := start(t, c)
-			require.NoError(t, put(t, dial(t, m), string(key), 10))
-			require.NoError(t, m.Close())
-
-			fs := &gateFS{FS: vfs.Default, suffix: segment.Suffix, waited: make(chan struct{}, 1)}
-			m = startWith(t, c, onDisk(fs))
-			conn := dial(t, m)
-			fs.mu.Lock()
-			open := sync.OnceFunc(fs.mu.Unlock)
+			m, fs, open := withHangingRead(t, string(key))
 			defer open()
+			conn := dial(t, m)
 			answered := make(chan error, 2)
 			go func() {
 				_, err := call[emptypb.Empty](t, conn, write.method, write.request)
@@ -290,17 +295,9 @@ func TestSlowDisk_CompactionDelaysNoWrites(t *testing.T) {
 // The read barrier of the only voter does not wait for its stages.
 func TestSlowDisk_OnlyVoterIsUnhealthyWhileItsWritesHang(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t)
-	m := start(t, c)
-	require.NoError(t, put(t, dial(t, m), "cold", 10))
-	require.NoError(t, m.Close())
-
-	fs := &gateFS{FS: vfs.Default, suffix: segment.Suffix, waited: make(chan struct{}, 1)}
-	m = startWith(t, c, onDisk(fs))
-	conn := dial(t, m)
-	fs.mu.Lock()
-	open := sync.OnceFunc(fs.mu.Unlock)
+	m, _, open := withHangingRead(t, "cold")
 	defer open()
+	conn := dial(t, m)
 	_, err := call[emptypb.Empty](t, conn, "KV/Put", &etcdserverpb.PutRequest{Key: []byte("cold"), PrevKv: true})
 	require.ErrorContains(t, err, "request timed out")
 	require.Eventually(t, func() bool {
