@@ -29,7 +29,7 @@ func (t *tool) migrateCommand() *cobra.Command {
 		Short: "Convert the data directory of a stopped member: from upstream's etcd, or for it",
 		Long: `Convert the data directory of a stopped member. Without --to-upstream, data of upstream's etcd becomes data
 of this program, as at the start of etcd. With it, data of this program becomes data of upstream's etcd.
-The old data stays in the directory.`,
+The old data stays in the directory. With --to-upstream, the new log is always in member/wal, even with --wal-dir.`,
 		Args: cobra.NoArgs,
 	}
 	f := cmd.Flags()
