@@ -47,7 +47,8 @@ type Config struct {
 var memory = url.URL{Scheme: "unix", Host: "in-process"}
 
 // ownMemory returns the URL that a member without client listeners publishes. A member with peers adds a hash of its name
-// and peer URLs, so that a call for one member cannot reach another one. After the first start, the advertised ones may be missing.
+// and peer URLs, so that a call for one member cannot reach another one. The advertised peer URLs alone are not enough,
+// because their flag may be missing after the first start.
 func ownMemory(s *server.Config) url.URL {
 	own := memory
 	if len(s.ListenPeerURLs) > 0 {

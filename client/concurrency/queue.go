@@ -173,7 +173,7 @@ func (q *PriorityQueue) refused(ctx context.Context, item *client.KeyValue, err 
 	if !errors.Is(err, errs.NoSpace) && !errors.Is(err, errs.TooManyRequests) {
 		return errors.Is(err, errs.PermissionDenied)
 	}
-	// The write that exceeds the quota is applied, and still gets an error. So may a write whose answer finds no room.
+	// The write that exceeds the quota is applied, and still gets an error. A write with too large an answer may, too.
 	res, err := q.s.client.Get(ctx, string(item.Key), client.WithCountOnly())
 	return err == nil && res.Count > 0
 }

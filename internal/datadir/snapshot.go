@@ -113,11 +113,11 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, fail
 		err = from.CopyToFormat2(d.copies, dir, adapt)
 	}
 	closed := from.Close()
+	err = store.Join(err, closed)
 	if errors.Is(err, store.ErrDead) && !errors.Is(closed, store.ErrDead) { // the engine of the second copy has failed
 		d.snapshots.stuck.Add(1)
-		err = store.Join(err, closed)
 	} else {
-		err = d.CopyError(index, store.Join(err, closed))
+		err = d.CopyError(index, err)
 	}
 	var a *archive
 	if err == nil {
