@@ -9,6 +9,7 @@ import (
 	iofs "io/fs"
 	"math"
 	"math/rand/v2"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"syscall"
@@ -83,7 +84,18 @@ type conversion struct{ Options }
 
 func newConversion(o Options) *conversion {
 	o.FS = datadir.Private(o.FS)
+	if samePath(o.Log, datadir.LogPath(o.FS, o.Path, "")) { // some deployment scripts name the default
+		o.Log = ""
+	}
 	return &conversion{o}
+}
+
+// samePath reports whether a and b are spellings of one path. It follows no symbolic link, because a conversion moves the link
+// and leaves its target.
+func samePath(a, b string) bool {
+	a, errA := filepath.Abs(a)
+	b, errB := filepath.Abs(b)
+	return errA == nil && errB == nil && a == b
 }
 
 // lockDatabase locks upstream's database against a member of upstream's etcd and against other conversions. If another

@@ -94,6 +94,15 @@ func TestMigrate_WarnsThatTheNewLogIsNotInTheWALDir(t *testing.T) {
 	require.Contains(t, errs, "the new log is not in --wal-dir")
 }
 
+func TestMigrate_AcceptsAWALDirThatNamesTheDefault(t *testing.T) {
+	dir := forUpstream(t)
+	t.Chdir(dir)
+	run(t, 0, "migrate", "--data-dir", dir, "--wal-dir", "member/wal/")
+	require.FileExists(t, filepath.Join(dir, "member", "current"))
+	_, errs := run(t, 0, "migrate", "--data-dir", dir, "--wal-dir", "member/wal/", "--to-upstream")
+	require.NotContains(t, errs, "--wal-dir")
+}
+
 // A new member that is killed before its first flush has its members only in the log.
 func TestMigrate_RefusesAStoreWithoutAnAppliedEntry(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
