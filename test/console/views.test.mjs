@@ -312,6 +312,16 @@ describe('console', { concurrency: 3 }, () => {
     });
   });
 
+  test('a key links to its lease, also if the ID is negative', async () => {
+    await member.call('lease/grant', { ID: '-255', TTL: '600' });
+    await member.put('negative', 'a', { lease: '-255' });
+    await open(member, 'keys?key=negative', async (page) => {
+      await page.getByRole('link', { name: '-ff' }).click();
+      await button(page, 'Revoke -ff').waitFor();
+    });
+    await member.call('lease/revoke', { ID: '-255' });
+  });
+
   test('the history goes back over deletions to the compaction', async () => {
     const versions = ['one', 'two', 'three'];
     const revisions = [];

@@ -184,7 +184,7 @@ export class Detail {
       h('div', {}, h('dt', {}, 'Version'), h('dd', {}, kv.version)),
       h('div', {}, h('dt', {}, 'Created at'), h('dd', {}, kv.created)),
       h('div', {}, h('dt', {}, 'Size'), h('dd', {}, size(kv.value.length))),
-      kv.lease > 0n && h('div', {}, h('dt', {}, 'Lease'), h('dd', {}, h('a', { href: address('leases', { id: leaseName(kv.lease) }) }, leaseName(kv.lease))))),
+      kv.lease !== 0n && h('div', {}, h('dt', {}, 'Lease'), h('dd', {}, h('a', { href: address('leases', { id: leaseName(kv.lease) }) }, leaseName(kv.lease))))),
     bar, status, body);
     fill();
   }
