@@ -30,6 +30,9 @@ func (d *doubt) add(header []byte, synced int64, payload []byte) {
 	d.bytes = append(append(d.bytes, header...), payload...)
 }
 
+// shrink releases the memory of the bytes that are no longer in doubt.
+func (d *doubt) shrink() { d.bytes = bytes.Clone(d.bytes) }
+
 // settle writes the bytes again at their offset, and syncs the file. A power cut meanwhile
 // leaves the old bytes or the same ones.
 func (d *doubt) settle(f vfs.File) error {

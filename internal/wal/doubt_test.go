@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -83,4 +84,23 @@ func TestOpen_WritesOnlyWhatIsInDoubt(t *testing.T) {
 	require.Len(t, written, 1)
 	require.Equal(t, l.synced-int64(len(l.buf)), written[0].Offset, "where the last batch begins")
 	require.Len(t, written[0].Data, len(l.buf))
+}
+
+// All bytes of a log without syncs are in doubt. An Open that does not write them again must not copy them.
+func TestOpen_WithNoSyncKeepsNoCopyOfTheLog(t *testing.T) {
+	const count, size = 256, 64 << 10
+	o := Options{Dir: t.TempDir(), NoSync: true, SkipTo: count}
+	l, err := Create(o, Position{}, nil)
+	require.NoError(t, err)
+	for i := range uint64(count) {
+		appendSynced(t, l, Batch{Entries: []*raftpb.Entry{entry(i+1, 1, strings.Repeat("x", size))}})
+	}
+	require.NoError(t, l.Close())
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	l, _, err = Open(o)
+	runtime.ReadMemStats(&after)
+	require.NoError(t, err)
+	require.NoError(t, l.Close())
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(count*size/2))
 }

@@ -13,6 +13,7 @@ const (
 	formatVersion = 1
 	segmentMagic  = "etcdalt\n" // the line feed catches transfers that translate text
 	batchMagic    = 0x7ab10c5e
+	endMagic      = 0xc0471e0d
 
 	segmentHeaderSize = 128
 	batchHeaderSize   = 56
@@ -154,6 +155,12 @@ func decodeBatchHeader(b []byte, seed uint32, segment uint64, offset int64) (h b
 		payloadSum: le.Uint32(b[48:]),
 	}
 	return h, sum, h.segment == segment && h.offset == offset
+}
+
+// endMark returns the bytes that follow the last batch of a segment once the next segment exists. sum is the header sum
+// of that batch.
+func endMark(sum uint32) []byte {
+	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, endMagic), sum)
 }
 
 // padded returns the length of a payload with its padding.

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ type TornTail struct {
 // Open refuses damage with a *CorruptError, a log of another member with an *IdentityError, a
 // log of a later version with a *NewerFormatError, and an empty directory with ErrNoLog. The
 // caller must check that the log fits the store: the durable applied index must be in it. The
-// memory use is proportional to the returned entries.
+// memory use is proportional to the returned entries, and to the bytes that Open rewrites.
 func Open(o Options) (*Log, *Recovered, error) {
 	o = o.withDefaults()
 	ids, _, err := listSegments(o.FS, o.Dir)
@@ -242,7 +243,11 @@ func (r *recovery) segment(s *scan, first, last bool) error {
 	l.segments[slices.IndexFunc(l.segments, func(g segment) bool { return g.id == s.header.id })].size = l.end
 	if !last {
 		s.window.drop()
+		s.doubt.shrink()
 		return nil // the next segment's header records where this one ends
+	}
+	if err := r.checkIsLast(s); err != nil {
+		return err
 	}
 	dirty, err := s.tail(l.end)
 	if err != nil {
@@ -260,6 +265,20 @@ func (r *recovery) segment(s *scan, first, last bool) error {
 		if err := writeZeros(l.active, l.end, l.end+dirty); err != nil {
 			return fmt.Errorf("wal: erase the torn tail of segment %d: %w", l.header.id, err)
 		}
+	}
+	return nil
+}
+
+// checkIsLast returns a *CorruptError if an end mark follows the batches of s.
+func (r *recovery) checkIsLast(s *scan) error {
+	l := r.log
+	mark := endMark(l.sum)
+	b, err := s.window.bytes(l.end, min(int64(len(mark)), s.window.size-l.end))
+	if err != nil {
+		return fmt.Errorf("wal: read segment %d: %w", l.header.id, err)
+	}
+	if bytes.Equal(b, mark) {
+		return &CorruptError{File: l.path(l.header.id + 1), Reason: "the segment is missing"}
 	}
 	return nil
 }
@@ -294,7 +313,9 @@ func (r *recovery) batch(s *scan) (ok bool, err error) {
 	if err := r.records(b[:h.length]); err != nil {
 		return false, &CorruptError{File: s.path, Offset: l.end, Reason: err.Error()}
 	}
-	s.doubt.add(header[:], h.synced, b)
+	if !r.readOnly && !l.opts.NoSync { // otherwise nothing is written again
+		s.doubt.add(header[:], h.synced, b)
+	}
 	l.sum, l.seq = sum, h.seq
 	l.end += batchHeaderSize + size
 	return true, nil

@@ -62,6 +62,23 @@ func TestOpen_FailedReadIsNotATornTail(t *testing.T) {
 	}
 }
 
+// A lost last segment leaves no gap in the numbers. Only the end mark of the segment before shows the loss.
+func TestOpen_RefusesALogWithoutItsLastSegment(t *testing.T) {
+	fs := disk.New()
+	l, err := Create(testOptions(fs), Position{}, nil)
+	require.NoError(t, err)
+	for i := uint64(1); len(l.segments) < 3; i++ {
+		appendSynced(t, l, Batch{Entries: entries(i, i, 1)})
+	}
+	fs = fs.KillImage()
+	require.NoError(t, fs.Remove(l.path(3)))
+	_, readErr := Read(fs, l.opts.Dir)
+	_, _, openErr := Open(testOptions(fs))
+	for _, err := range []error{readErr, openErr} {
+		require.Equal(t, &CorruptError{File: l.path(3), Reason: "the segment is missing"}, err)
+	}
+}
+
 // All checksums of headers and batches are valid. The parts do not belong together, or the writer had a bug.
 func TestOpen_RefusesContradictions(t *testing.T) {
 	for reason, damage := range map[string]func(*disk.FS, *Log){

@@ -54,6 +54,7 @@ func (l *Log) begin(h segmentHeader) error {
 	}
 	if l.active != nil {
 		l.segments[len(l.segments)-1].size = l.end
+		l.markEnd()
 		_ = l.active.Close() // synced, or not needed any more
 	}
 	l.segments = append(l.segments, segment{id: h.id, prev: h.prev})
@@ -65,6 +66,14 @@ func (l *Log) begin(h segmentHeader) error {
 	}
 	l.durable = l.now
 	return nil
+}
+
+// markEnd records in the active segment that a later one is durable, so that a start notices the loss of the later one.
+// The log is valid without the mark, so it is not synced, and an error is ignored.
+func (l *Log) markEnd() {
+	if !l.opts.NoSync { // a power cut could keep the mark, and lose the later segment
+		_, _ = l.active.WriteAt(endMark(l.sum), l.end)
+	}
 }
 
 // deleteOldest removes the first segment.
