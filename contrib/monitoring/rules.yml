@@ -1,8 +1,8 @@
 # Alert rules for Prometheus. The annotation action says what to do, as docs/monitoring.md does.
 #
 # The first group has the alerts that operators of etcd know, with the same names and conditions. The
-# second group needs metrics that only this program has. Members are found by the label job: its value must
-# contain "etcd", and be another one for each cluster.
+# second group has further ones; most need metrics that only this program has.
+# Members are found by the label job: its value must contain "etcd", and be another one for each cluster.
 groups:
   - name: etcd
     rules:
@@ -150,6 +150,16 @@ groups:
 
   - name: etcd-alt
     rules:
+      # A pod without an address leaves the service discovery, so no series has up == 0.
+      - alert: etcdNoTargets
+        expr: count by (job) (last_over_time(up{job=~".*etcd.*"}[1h])) unless count by (job) (up{job=~".*etcd.*"})
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus no longer finds any member of an etcd cluster.
+          description: 'Cluster {{ $labels.job }}: all targets have left the service discovery.'
+          action: 'If the cluster was not deleted on purpose, look at its pods and their volumes. The alert ends after an hour.'
+
       - alert: etcdNoSpaceAlarm
         expr: max by (job, server_id) (etcd_debugging_server_alarms{job=~".*etcd.*", alarm_type="NOSPACE"}) > 0
         labels: {severity: critical}

@@ -63,6 +63,25 @@ tests:
               description: 'Cluster etcd-x: only 1 members are up. Writes and linearizable reads fail.'
               action: 'Nothing can be written. Start members again; if a majority is lost for good, go on with one (docs/recovery.md#a-majority-is-lost-for-good).'
 
+  - name: all pods of one cluster leave the service discovery, and one pod of another
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd-x", instance="a"}', values: '1x9 stale'}
+      - {series: 'up{job="etcd-x", instance="b"}', values: '1x9 stale'}
+      - {series: 'up{job="etcd-y", instance="c"}', values: '1x9 stale'}
+      - {series: 'up{job="etcd-y", instance="d"}', values: '1x80'}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: etcdNoTargets, exp_alerts: []}
+      - eval_time: 13m
+        alertname: etcdNoTargets
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd-x}
+            exp_annotations:
+              summary: Prometheus no longer finds any member of an etcd cluster.
+              description: 'Cluster etcd-x: all targets have left the service discovery.'
+              action: 'If the cluster was not deleted on purpose, look at its pods and their volumes. The alert ends after an hour.'
+      - {eval_time: 71m, alertname: etcdNoTargets, exp_alerts: []}
+
   - name: two of four members are no majority
     interval: 1m
     input_series:
