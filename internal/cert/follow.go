@@ -20,8 +20,8 @@ type loaded struct {
 	generation int // changes with good
 }
 
-// expiries has a flag for each file that can expire.
-type expiries struct{ cert, crl bool }
+// warnings has a flag for each warning of warnStale.
+type warnings struct{ expired, early, crl bool }
 
 // follower has the last valid contents of the files.
 type follower struct {
@@ -40,7 +40,7 @@ type follower struct {
 		readAt    time.Time // the time of the last reading
 		complaint string
 		refused   *refusedCRL // of the last reading, which may have left good as it was
-		warned    expiries    // those that were logged in this generation
+		warned    warnings    // those that were logged in this generation
 	}
 }
 
@@ -70,13 +70,18 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 	return f, nil
 }
 
-// warnStale logs a warning if the certificate has expired or a CRL is past its NextUpdate, once per generation. Both remain
-// in use. The caller holds the lock, unless the follower is not shared yet.
+// warnStale logs a warning if the certificate is outside its validity or a CRL is past its NextUpdate, once per generation.
+// Both remain in use. The caller holds the lock, unless the follower is not shared yet.
 func (f *follower) warnStale(now time.Time) {
-	if pair := f.mu.good.pair; !f.mu.warned.cert && pair != nil && pair.Leaf.NotAfter.Before(now) {
-		f.mu.warned.cert = true
+	if pair := f.mu.good.pair; !f.mu.warned.expired && pair != nil && pair.Leaf.NotAfter.Before(now) {
+		f.mu.warned.expired = true
 		f.logger.Warn("the certificate has expired and is still in use", zap.String("setting", f.files.CertName),
 			zap.String("file", f.files.Cert), zap.Time("not-after", pair.Leaf.NotAfter))
+	}
+	if pair := f.mu.good.pair; !f.mu.warned.early && pair != nil && pair.Leaf.NotBefore.After(now) {
+		f.mu.warned.early = true
+		f.logger.Warn("the certificate is not valid yet and is already in use", zap.String("setting", f.files.CertName),
+			zap.String("file", f.files.Cert), zap.Time("not-before", pair.Leaf.NotBefore))
 	}
 	if due := f.mu.good.crl.due(); !f.mu.warned.crl && !due.IsZero() && due.Before(now) {
 		f.mu.warned.crl = true
@@ -156,7 +161,7 @@ func (f *follower) check() {
 	f.mu.seen, f.mu.settled, f.mu.readAt = seen, err == nil && !seen.fresh(now), now
 	reloaded := !m.same(f.mu.good)
 	if reloaded {
-		f.mu.good, f.mu.warned = m, expiries{}
+		f.mu.good, f.mu.warned = m, warnings{}
 		f.mu.generation++
 		f.logger.Info("reloaded TLS files", zap.Strings("files", f.files.paths()))
 	}

@@ -135,6 +135,15 @@ func TestCertificate_WarnsWhenItExpires(t *testing.T) {
 	})
 }
 
+func TestCertificate_WarnsIfItIsNotValidYet(t *testing.T) {
+	files := newAuthority(t, "ca").issueAs("server", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Minute) })
+	core, logs := observer.New(zap.WarnLevel)
+	f, err := follow(files, nil, zap.New(core))
+	require.NoError(t, err)
+	f.now()
+	require.Equal(t, []string{"the certificate is not valid yet and is already in use"}, messages(logs))
+}
+
 func TestKey_IsRefusedIfItIsEncrypted(t *testing.T) {
 	ca := newAuthority(t, "ca")
 	files := ca.issue("server")
