@@ -78,6 +78,7 @@ func (m *Member) newNode() (*raft.Node, error) {
 		HardState:      d.Recovered.HardState,
 		Applied:        d.Applied.Index,
 		ConfState:      d.Applied.ConfState,
+		LacksProof:     func(id uint64) bool { return m.peers.transport.IsFirstRelease(id) || m.peers.transport.IsUpstream(id) },
 		Logger:         raftLogger{logger: m.logger.Named("raft").Sugar()},
 	})
 }

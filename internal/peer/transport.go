@@ -253,6 +253,12 @@ func (t *Transport) IsFirstRelease(id uint64) bool {
 	return l != nil && SnapshotFormat(l.format.Load()) == SnapshotFormat2
 }
 
+// IsUpstream reports whether a member ran upstream's etcd at the last exchange with it.
+func (t *Transport) IsUpstream(id uint64) bool {
+	l := t.link(id)
+	return l != nil && SnapshotFormat(l.format.Load()) == SnapshotUpstream
+}
+
 // Mixed reports whether another member ran upstream's etcd at the last exchange with it.
 func (t *Transport) Mixed() bool {
 	for _, l := range *t.links.Load() {

@@ -125,6 +125,7 @@ func TestRecordedStreamHeads(t *testing.T) {
 		require.Equal(t, lasting(cut(t, file(t, name+".resp"))), lasting(cut(t, b[:n])))
 		require.Equal(t, SnapshotUpstream, SnapshotFormat(answers.link(dialer).format.Load()), "the recorded member is upstream's")
 		require.True(t, answers.Mixed())
+		require.True(t, answers.IsUpstream(dialer))
 		require.NoError(t, conn.Close())
 	}
 }

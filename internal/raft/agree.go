@@ -123,7 +123,7 @@ func (n *Node) examineAppend(m *raftpb.Message, commit uint64) (*raftpb.Message,
 	if !l.agrees {
 		shared := slices.ContainsFunc(entries, n.shares)
 		data := n.log.lastData(n.log.lastUpTo(prev, m.GetLogTerm()))
-		if !shared && data > max(l.shown, l.acked) && l.request.open(data, n.activity.now) {
+		if !shared && data > max(l.shown, l.acked) && n.mayAsk(l.id) && l.request.open(data, n.activity.now) {
 			return n.ask(m), nil
 		}
 		term, err := n.log.Term(prev)

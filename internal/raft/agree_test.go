@@ -128,6 +128,18 @@ func TestNode_AsksANewLeaderForItsLastEntry(t *testing.T) {
 	require.True(t, n.Status().Agrees)
 }
 
+// If such a leader has just installed a snapshot, it answers each request with a snapshot, and commits nothing meanwhile.
+func TestNode_AsksNoLeaderThatLacksAProof(t *testing.T) {
+	for leader, asked := range map[uint64]bool{2: false, 3: true} {
+		n := follower(t)
+		n.lacksProof = func(id uint64) bool { return id == 2 }
+		require.NoError(t, n.Step(appendFrom(leader, 5, 5, 3, 4, entry(5, 6, ""))))
+		sent, _, _ := settle(t, n)
+		require.Equal(t, asked, responses(sent)[0].GetReject())
+		require.Equal(t, !asked, n.Status().Agrees)
+	}
+}
+
 // A leader may have deleted the requested entry, even if the follower has all of its log.
 func TestNode_SendsNoSnapshotForAnEntryThatItIsAskedFor(t *testing.T) {
 	n, err := New(Config{ID: 1, ElectionTicks: 10, HeartbeatTicks: 1, PrevIndex: 5, PrevTerm: 3, HardState: hardState(3, 0, 5), Applied: 5, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}})

@@ -50,6 +50,9 @@ type Config struct {
 	// that entry.
 	Applied   uint64
 	ConfState *raftpb.ConfState
+	// LacksProof, if set, reports whether a member runs a program that keeps no proof (proof.go). A follower asks such a leader for no
+	// entry, because it may answer with a snapshot.
+	LacksProof func(id uint64) bool
 	// Logger receives the log of the library; nil drops it.
 	Logger raft.Logger
 }
@@ -88,7 +91,8 @@ type Node struct {
 	installing         int    // snapshots in unfinished append tasks
 	unwritten          int64  // see UnwrittenBytes
 
-	leader leaderLog // comparison with the latest leader other than this member
+	leader     leaderLog            // comparison with the latest leader other than this member
+	lacksProof func(id uint64) bool // see Config.LacksProof
 	// reads holds answered read barriers until the leader's log has been compared with this one.
 	// The last one was requested in readTerm.
 	reads    []Read
@@ -174,6 +178,7 @@ func New(c Config) (*Node, error) {
 		final:       hard.GetCommit(),
 		given:       log.last(),
 		logger:      logger,
+		lacksProof:  c.LacksProof,
 		transfer:    transfer{repeatTicks: c.ElectionTicks / 2},
 		repeats:     repeats{},
 		empties:     emptyAppends{},

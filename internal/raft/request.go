@@ -33,6 +33,9 @@ func (r *request) open(entry uint64, now int64) bool {
 // abandon ends the wait for the entry.
 func (r *request) abandon() { r.asked = maxAsked + 1 }
 
+// mayAsk reports whether a leader can answer a request without a snapshot, also if it has forgotten the entry.
+func (n *Node) mayAsk(leader uint64) bool { return n.lacksProof == nil || !n.lacksProof(leader) }
+
 // ask refuses an append, so that the leader sends the requested entry. Unlike the
 // library's rejections, this one carries a commit index, by which isRequest recognizes it.
 //

@@ -67,6 +67,30 @@ func TestUpgrade_MemberByMember(t *testing.T) {
 	f.agree()
 }
 
+// The log of a member that has just installed a snapshot lacks the entry with which its followers would compare theirs.
+func TestUpgrade_OldLeaderSendsNoSnapshotToCurrentFollowers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it needs the released version")
+	}
+	older, newer := released(t), member.Build(t)
+	f := newFleet(t, older)
+	for i := range 2 {
+		f.members[i].Stop()
+		f.install(i, newer)
+		f.members[i].Start()
+	}
+	f.lead(0)
+	f.catchUp(2, older, 0)
+	before := f.snapshots(0) + f.snapshots(1)
+	f.lead(2)
+	f.persist("put", func(ctx context.Context) error {
+		_, err := f.clients[0].Put(ctx, "k", "v")
+		return err
+	})
+	f.agree()
+	require.Equal(t, before, f.snapshots(0)+f.snapshots(1))
+}
+
 // catchUp stops a member, and starts a binary in its place when the leader at from has deleted the entries that it needs. So
 // the leader sends it a snapshot. A leader deletes entries in the background: the member may come back too early, and has to
 // leave again, for longer.
