@@ -45,6 +45,7 @@ type Core struct {
 	tenure    tenure // of the current term
 	orphans   tenure // of a leader that has failed, until its proposals are answered
 	ledSince  int64  // inbox.elapsed when the present leader was first seen in its term
+	readTerm  uint64 // the last term in which repeatEarlyRound has acted
 	reads     reads
 
 	appends  appends

@@ -24,7 +24,7 @@ type reads struct {
 	roundID uint64     // ID of the last round; unique among all members and their starts
 	term    uint64     // term of the last round
 	retryAt int64      // tick at which the last round times out
-	overdue bool       // the last round has timed out
+	overdue bool       // the last round has timed out, or must be repeated at once
 	barred  []barrier  // waiting for an index to be applied, ascending
 }
 
@@ -134,6 +134,14 @@ func (r *reads) retryLocked() bool {
 	r.waiting = append(r.round, r.waiting...)
 	r.round = nil
 	return true
+}
+
+// repeat makes the pending round due, and reports whether there is one. A late answer to it still counts.
+func (r *reads) repeat() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.overdue = len(r.round) > 0
+	return r.overdue
 }
 
 // tick marks a round that has timed out.

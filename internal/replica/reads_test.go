@@ -143,3 +143,24 @@ func TestBarrier_WaitsForTheApplyStage(t *testing.T) {
 	f.runStages()
 	require.Equal(t, told{n: 1}, read)
 }
+
+// The leader drops the first round, because it has not applied an entry of its term. No tick passes.
+func TestBarrier_IsRepeatedWhenTheLeaderHasCommitted(t *testing.T) {
+	f := newStepped(t)
+	rounds := func() (n int) {
+		require.NoError(t, f.core.Turn())
+		for _, m := range f.sent {
+			if m.GetType() == raftpb.MsgReadIndex {
+				n++
+			}
+		}
+		return n
+	}
+	f.write(1)
+	require.NoError(t, f.core.Read(&told{}))
+	require.Equal(t, 1, rounds())
+	f.commit(2, 1)
+	require.Equal(t, 2, rounds())
+	f.commit(3, 1)
+	require.Equal(t, 2, rounds())
+}

@@ -72,6 +72,7 @@ func (r *Core) publish() {
 			r.inbox.kick()
 		}
 	}
+	r.repeatEarlyRound(&s)
 	if s.Leader != 0 && (old == nil || old.Leader != s.Leader) {
 		s.LeaderChanges++
 	}
@@ -79,4 +80,16 @@ func (r *Core) publish() {
 		r.status.Store(&s)
 	}
 	r.startup.advance(node, &s)
+}
+
+// repeatEarlyRound repeats the pending read round when a follower has applied the first entry of its term. Until then, a
+// sole voter and a leader of the first release drop such requests, and the readers would wait for RetryTicks.
+func (r *Core) repeatEarlyRound(s *Status) {
+	if r.readTerm == s.Term || r.c.Node.AppliedTerm() != s.Term {
+		return
+	}
+	r.readTerm = s.Term
+	if !s.IsLeader && r.reads.repeat() {
+		r.inbox.kick()
+	}
 }
