@@ -115,6 +115,7 @@ type batchHeader struct {
 	offset     int64  // of this header in the file
 	synced     int64  // the file was durable up to here when the batch was written
 	payloadSum uint32 // over payload and padding
+	fileBytes  uint32 // the file durably had this size when the batch was written; 0 if unknown
 }
 
 // encode fills b (batchHeaderSize bytes) and returns the header's checksum.
@@ -128,7 +129,7 @@ func (h *batchHeader) encode(b []byte, seed uint32) uint32 {
 	le.PutUint64(b[32:], uint64(h.offset))
 	le.PutUint64(b[40:], uint64(h.synced))
 	le.PutUint32(b[48:], h.payloadSum)
-	le.PutUint32(b[52:], 0)
+	le.PutUint32(b[52:], h.fileBytes)
 	sum := crc32.Update(seed, castagnoli, b[8:batchHeaderSize])
 	le.PutUint32(b[4:], sum)
 	return sum
@@ -153,6 +154,7 @@ func decodeBatchHeader(b []byte, seed uint32, segment uint64, offset int64) (h b
 		offset:     int64(le.Uint64(b[32:])),
 		synced:     int64(le.Uint64(b[40:])),
 		payloadSum: le.Uint32(b[48:]),
+		fileBytes:  le.Uint32(b[52:]),
 	}
 	return h, sum, h.segment == segment && h.offset == offset
 }

@@ -16,7 +16,10 @@ import (
 
 var golden = flag.Bool("golden", false, "write the golden segment anew")
 
-const goldenFile = "testdata/golden.wal"
+const (
+	goldenFile   = "testdata/golden.wal"
+	releasedFile = "testdata/first-release.wal" // the same batches, without fileBytes
+)
 
 // goldenBatches returns the batches of the golden segment. Each was synced.
 func goldenBatches() []Batch {
@@ -55,6 +58,21 @@ func TestGolden(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(want, written), "the bytes of a segment have changed")
 
+	requireGolden(t, o)
+}
+
+func TestGolden_OfTheFirstRelease(t *testing.T) {
+	fs := disk.New()
+	data, err := os.ReadFile(releasedFile)
+	require.NoError(t, err)
+	require.NoError(t, fs.MkdirAll("/member/log", 0o700))
+	require.NoError(t, fs.WriteFile("/member/log/"+segmentName(1), data))
+	requireGolden(t, testOptions(fs))
+}
+
+// requireGolden opens a log, and checks that it has the golden batches.
+func requireGolden(t *testing.T, o Options) {
+	t.Helper()
 	_, r, err := Open(o)
 	require.NoError(t, err)
 	require.Equal(t, []string{

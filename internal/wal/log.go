@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
@@ -89,6 +90,7 @@ type Log struct {
 	end      int64         // end offset of the last batch in the active segment
 	synced   int64         // the active segment is durable up to here
 	filled   int64         // the active segment holds zeros from end to here
+	size     fileSize      // of the active segment
 
 	last    Position // the last entry
 	floor   uint64   // the entry before the origin: the log never had entries up to it
@@ -101,6 +103,12 @@ type Log struct {
 	failed   error        // the first error that left the disk in an unknown state
 
 	spare spare
+}
+
+// fileSize has lower bounds of the size of a file. A size that Open has only read does not count, because its sync may have failed.
+type fileSize struct {
+	written int64 // the next sync makes it durable
+	durable int64
 }
 
 // standing is the state that the latest HardState and Installing records have set.
@@ -316,6 +324,7 @@ func (l *Log) write(length int64) error {
 		offset:     l.end,
 		synced:     l.synced,
 		payloadSum: crc32.Checksum(l.buf[batchHeaderSize:], castagnoli),
+		fileBytes:  uint32(min(l.size.durable, math.MaxUint32)),
 	}
 	sum := h.encode(l.buf, l.seed)
 	if err := l.writeActive(); err != nil {
@@ -353,7 +362,7 @@ func (l *Log) fill(need int64) error {
 	if err := writeZeros(l.active, l.filled, upTo); err != nil {
 		return err
 	}
-	l.filled = upTo
+	l.filled, l.size.written = upTo, upTo
 	return nil
 }
 
@@ -371,6 +380,7 @@ func (l *Log) Sync() error {
 			return l.fail(fmt.Errorf("wal: sync segment %d: %w", l.header.id, err))
 		}
 		l.synced = l.end // with NoSync it does not advance: a batch must not claim that lost bytes were durable
+		l.size.durable = l.size.written
 	}
 	l.durable = l.now
 	return nil

@@ -82,6 +82,9 @@ type scan struct {
 	seed   uint32
 	window window
 	doubt  doubt
+
+	fileBytes int64 // from the last batch header that was read
+	cutOff    bool  // the file ends inside a batch, or inside the place of the next header
 }
 
 func (r *recovery) run(ids []uint64) error {
@@ -246,7 +249,7 @@ func (r *recovery) segment(s *scan, first, last bool) error {
 		s.doubt.shrink()
 		return nil // the next segment's header records where this one ends
 	}
-	if err := r.checkIsLast(s); err != nil {
+	if err := r.checkEnd(s); err != nil {
 		return err
 	}
 	dirty, err := s.tail(l.end)
@@ -260,6 +263,9 @@ func (r *recovery) segment(s *scan, first, last bool) error {
 		return nil
 	}
 	l.active, l.filled = s.window.file, max(s.window.size, l.end)
+	if s.window.size >= s.fileBytes { // otherwise it has lost only zeros, and may grow again
+		l.size = fileSize{written: s.fileBytes, durable: s.fileBytes}
+	}
 	s.window = window{} // the file belongs to the log now
 	if dirty > 0 {
 		if err := writeZeros(l.active, l.end, l.end+dirty); err != nil {
@@ -269,9 +275,14 @@ func (r *recovery) segment(s *scan, first, last bool) error {
 	return nil
 }
 
-// checkIsLast returns a *CorruptError if an end mark follows the batches of s.
-func (r *recovery) checkIsLast(s *scan) error {
+// checkEnd is called for the last segment. It returns a *CorruptError if the log had more than the batches that were read: the
+// file was cut short, or an end mark follows them.
+func (r *recovery) checkEnd(s *scan) error {
 	l := r.log
+	if s.cutOff && s.window.size < s.fileBytes {
+		return &CorruptError{File: s.path, Offset: l.end,
+			Reason: fmt.Sprintf("the file was cut to %d bytes, and had at least %d", s.window.size, s.fileBytes)}
+	}
 	mark := endMark(l.sum)
 	b, err := s.window.bytes(l.end, min(int64(len(mark)), s.window.size-l.end))
 	if err != nil {
@@ -286,7 +297,7 @@ func (r *recovery) checkIsLast(s *scan) error {
 // batch reads the batch at l.end. ok is false if there is no complete batch.
 func (r *recovery) batch(s *scan) (ok bool, err error) {
 	l := r.log
-	if s.window.size-l.end < batchHeaderSize {
+	if s.cutOff = s.window.size-l.end < batchHeaderSize; s.cutOff {
 		return false, nil
 	}
 	b, err := s.window.bytes(l.end, batchHeaderSize)
@@ -300,7 +311,8 @@ func (r *recovery) batch(s *scan) (ok bool, err error) {
 	var header [batchHeaderSize]byte
 	copy(header[:], b)
 	size := padded(int64(h.length))
-	if size > MaxBatchBytes || size > s.window.size-l.end-batchHeaderSize {
+	s.fileBytes, s.cutOff = int64(h.fileBytes), size > s.window.size-l.end-batchHeaderSize
+	if size > MaxBatchBytes || s.cutOff {
 		return false, nil
 	}
 	b, err = s.window.bytes(l.end+batchHeaderSize, size)

@@ -79,6 +79,38 @@ func TestOpen_RefusesALogWithoutItsLastSegment(t *testing.T) {
 	}
 }
 
+// An incomplete copy of the last segment looks like a torn tail, except for the size of the file.
+func TestOpen_RefusesALastSegmentThatWasCut(t *testing.T) {
+	for _, prepared := range []bool{false, true} {
+		fs := disk.New()
+		l, err := Create(testOptions(fs), Position{}, nil)
+		require.NoError(t, err)
+		add := func() { appendSynced(t, l, Batch{Entries: entries(l.last.Index+1, l.last.Index+1, 1)}) }
+		for prepared && l.header.id == 1 {
+			require.NoError(t, l.Prepare())
+			add()
+		}
+		for l.seq < 2 {
+			add()
+		}
+		recorded := l.end - int64(len(l.buf)) + batchHeaderSize // the second header has the size in both cases
+		path := l.path(l.header.id)
+		whole, err := fs.ReadFile(path)
+		require.NoError(t, err)
+		for size := recorded; size <= l.end+batchHeaderSize; size++ {
+			cut := fs.KillImage()
+			require.NoError(t, cut.WriteFile(path, whole[:size]))
+			_, _, err := Open(testOptions(cut))
+			if size == l.end+batchHeaderSize {
+				require.NoError(t, err, "the zeros show that no batch follows")
+			} else {
+				require.ErrorContains(t, err, path)
+				require.ErrorContains(t, err, "the file was cut")
+			}
+		}
+	}
+}
+
 // All checksums of headers and batches are valid. The parts do not belong together, or the writer had a bug.
 func TestOpen_RefusesContradictions(t *testing.T) {
 	for reason, damage := range map[string]func(*disk.FS, *Log){

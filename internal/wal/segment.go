@@ -60,6 +60,10 @@ func (l *Log) begin(h segmentHeader) error {
 	l.segments = append(l.segments, segment{id: h.id, prev: h.prev})
 	l.active, l.header, l.seed, l.sum, l.seq = s.file, h, seed, seed, 0
 	l.end, l.synced, l.filled = segmentHeaderSize, segmentHeaderSize, max(segmentHeaderSize, s.filled)
+	l.size = fileSize{}
+	if !l.opts.NoSync {
+		l.size = fileSize{written: l.filled, durable: l.filled}
+	}
 	l.last, l.now.hard = h.prev, h.hard
 	if h.origin {
 		l.floor, l.now.installing = h.prev.Index, false
