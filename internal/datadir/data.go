@@ -155,6 +155,8 @@ func (d *Data) open(o *Options) error {
 		path = d.directory.file(firstStore)
 	} else if err := d.directory.clearBootstrap(); err != nil {
 		return err // the file that names the store may not be durable, so the other stores must stay
+	} else if err := d.refuseOutdatedStore(o, path); err != nil {
+		return err
 	} else if err := d.directory.clearStores(path); err != nil {
 		return err
 	}
@@ -204,13 +206,9 @@ func (d *Data) open(o *Options) error {
 
 // openLog opens the log, and checks that it continues from the store's last applied entry.
 func (d *Data) openLog(o *Options) error {
-	var ok bool
 	var err error
-	if d.Identity, ok, err = d.Store().Identity(); err != nil {
+	if d.Identity, _, err = d.Store().Identity(); err != nil { // bootstrap or refuseOutdatedStore has ensured that there is one
 		return err
-	}
-	if !ok {
-		return d.blameManifest(fmt.Errorf("datadir: the store in %s has no identity", o.Store.Dir))
 	}
 	if d.Applied, _, err = d.Store().DurableApplied(); err != nil {
 		return err
@@ -238,7 +236,7 @@ func (d *Data) openLog(o *Options) error {
 		err = d.check()
 	}
 	if err != nil {
-		err = d.blameManifest(fmt.Errorf("%s and %s do not belong together: %w", o.Store.Dir, o.Log, err))
+		err = fmt.Errorf("%s and %s do not belong together: %w", o.Store.Dir, o.Log, err)
 		return store.Join(err, d.Log.Close())
 	}
 	if err := d.raiseTerm(); err != nil {
@@ -276,14 +274,6 @@ func (d *Data) raiseTerm() error {
 		return err
 	}
 	return d.Log.Sync()
-}
-
-// blameManifest adds the store's manifest to an error if its damaged end may be the cause.
-func (d *Data) blameManifest(err error) error {
-	if torn := d.Store().Torn(); torn != "" {
-		return fmt.Errorf("%w: the end of %s is damaged", err, torn)
-	}
-	return err
 }
 
 // finishInstall completes an interrupted install. If the snapshot's store is in force, the log is reset to begin

@@ -138,7 +138,7 @@ func (o *opener) arrange() error {
 			}
 		}
 		if needed.Compare(p.last) > 0 {
-			return p.damaged(fmt.Errorf("it ends at the record %v, and %v is missing", p.last, needed))
+			return p.damaged(fmt.Errorf("it ends at the record %v, and %v is missing: it was cut, or the next segment is lost", p.last, needed))
 		}
 		p.last = needed // hides later records that a crash may have left
 		// The sync of the newest index may have failed. Then the index may name records that a crash has torn.

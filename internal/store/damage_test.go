@@ -167,7 +167,7 @@ func TestOpen_DamagedManifestIsRefusedAndHarmsNoTable(t *testing.T) {
 			continue
 		}
 		require.NoError(t, err, "byte %d: it may be a crash that has cut the last record", at)
-		require.Equal(t, path, s.Torn())
+		require.Equal(t, path, s.torn)
 		a, _, err := s.Applied()
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, a.Index, uint64(7), "the log has the rest")
@@ -190,7 +190,7 @@ func TestOpen_TakesNoLeaseIDForARecordOfTheManifest(t *testing.T) {
 	require.NoError(t, fs.WriteFile(desc.ManifestFilename, append(b, torn...)))
 	s, err := Open(Options{FS: fs, Dir: testDir, DisableAutomaticCompactions: true})
 	require.NoError(t, err)
-	require.Equal(t, desc.ManifestFilename, s.Torn())
+	require.Equal(t, desc.ManifestFilename, s.torn)
 	require.NoError(t, s.Close())
 }
 

@@ -84,6 +84,11 @@ func manifestChunk(b []byte, at int) int {
 	return padding + n
 }
 
-// Torn returns the path of the manifest if its end was cut or damaged when the store was opened; otherwise "". Such an
-// end is harmless after a crash, because the raft log has the changes of the last record.
-func (s *Store) Torn() string { return s.torn }
+// blame adds the manifest to an error if the end of the manifest was cut or damaged when the store was opened. Such an end is
+// harmless after a crash, because the raft log has the changes of the last record. blame returns nil for nil.
+func (s *Store) blame(err error) error {
+	if err == nil || s.torn == "" {
+		return err
+	}
+	return fmt.Errorf("%w: the end of %s is damaged", err, s.torn)
+}

@@ -76,6 +76,8 @@ type Options struct {
 	// DisableAutomaticCompactions is for the simulator, which calls Compact itself. No
 	// background work starts except flushes.
 	DisableAutomaticCompactions bool
+
+	skipRecords bool // the segments are not opened; see Inspect
 }
 
 const (

@@ -110,18 +110,15 @@ func (s *Store) open() error {
 	}
 	db, err := pebble.Open(s.opts.Dir, s.engineOptions())
 	if err != nil {
-		if s.torn != "" {
-			err = fmt.Errorf("%w: the end of %s is damaged", err, s.torn)
-		}
-		return errors.Join(err, s.checkOptions())
+		return errors.Join(s.blame(err), s.checkOptions(), s.checkMarkers())
 	}
 	s.db = db
 	s.reader.source, s.reader.enter, s.reader.leave, s.reader.alive, s.reader.damage = db, s.enter, s.users.leave, s.alive, s.damage
-	err = s.checkFormat()
+	err = s.blame(s.checkFormat())
 	if err == nil {
 		err = s.loadDurable()
 	}
-	if err == nil {
+	if err == nil && !s.opts.skipRecords {
 		s.merging.start()
 		err = s.openRecords()
 	}

@@ -42,6 +42,30 @@ func Read(fs vfs.FS, dir string) (*Content, error) {
 	return c, nil
 }
 
+// Beginning returns the index up to which the log in o.Dir was released or reset, and 0 if the directory has no segment. It reads only the
+// headers of the segments, and changes nothing. It returns an *IdentityError for the log of another member.
+func Beginning(o Options) (index uint64, err error) {
+	o = o.withDefaults()
+	ids, _, err := listSegments(o.FS, o.Dir)
+	if err != nil {
+		return 0, fmt.Errorf("wal: read %s: %w", o.Dir, err)
+	}
+	for i, id := range ids {
+		s := &scan{path: o.FS.PathJoin(o.Dir, segmentName(id))}
+		if err := s.open(o, id, true); err != nil {
+			return 0, err
+		}
+		_ = s.window.file.Close() // it was only read
+		if err := s.checkIdentity(o); err != nil {
+			return 0, err
+		}
+		if i == 0 || s.header.origin {
+			index = s.header.prev.Index
+		}
+	}
+	return index, nil
+}
+
 // EachEntry reads the log again, and calls visit for its entries, in order. It stops at the first error of visit, and
 // returns it. visit may keep the entries. EachEntry itself holds only those that are not committed yet, because a later
 // batch may replace them.

@@ -1,0 +1,33 @@
+package datadir
+
+import (
+	"fmt"
+
+	"etcd.alt/internal/store"
+	"etcd.alt/internal/wal"
+)
+
+// refuseOutdatedStore returns an error if the store in path is missing, or ends before the log begins. It changes no file.
+//
+// After an incomplete copy, currentFile or the store's manifest may be older than the other files. The next steps of a start
+// would delete the newer stores and tables as leftovers, and the right file would then no longer help.
+func (d *Data) refuseOutdatedStore(o *Options, path string) error {
+	pointer := d.directory.file(currentFile)
+	if there, err := d.directory.exists(path); err != nil {
+		return err
+	} else if !there {
+		return fmt.Errorf("datadir: %s names the store %s, which does not exist", pointer, path)
+	}
+	inspected := o.Store
+	inspected.Dir = path
+	return store.Inspect(inspected, func(identity store.Identity, applied store.Applied) error {
+		log := o.WAL
+		log.ClusterID, log.MemberID = identity.ClusterID, identity.MemberID
+		begins, err := wal.Beginning(log)
+		if err != nil || begins <= applied.Index {
+			return nil // if the log cannot be read, openLog reports that, with advice
+		}
+		return fmt.Errorf("%s and %s do not belong together: the store ends at entry %d and the log begins after %d: %s or the store's MANIFEST may be outdated",
+			path, o.Log, applied.Index, begins, pointer)
+	})
+}
