@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,15 +47,17 @@ func (m *mirror) delete(kv *client.KeyValue) change {
 
 // mirror copies the keys of one cluster to another, and then follows their changes.
 type mirror struct {
-	from, to  *client.Client
-	prefix    string // only keys with this prefix are copied
-	rename    bool   // replace that prefix by newPrefix
-	newPrefix string
-	maxOps    int // limit of operations per transaction
-	copied    atomic.Int64
-	next      int64     // all changes before this revision were written; 0 if there is none
-	bar       *progress // progress of the initial copy
-	warnings  io.Writer
+	from, to   *client.Client
+	prefix     string // only keys with this prefix are copied
+	rename     bool   // replace that prefix by newPrefix
+	newPrefix  string
+	oneCluster bool          // the destination is among the endpoints of the source
+	maxOps     int           // limit of operations per transaction
+	checkEvery time.Duration // time between two reads of awaitRestore
+	copied     atomic.Int64
+	next       int64     // all changes before this revision were written; 0 if there is none
+	bar        *progress // progress of the initial copy
+	warnings   io.Writer
 }
 
 // destination has the flags for the cluster that receives the keys.
@@ -74,7 +77,7 @@ Leases are not copied. A key that the destination also has is overwritten, and l
 its lease there. Other keys of the destination are kept.`,
 	}
 	f := cmd.Flags()
-	m := &mirror{warnings: t.stderr}
+	m := &mirror{warnings: t.stderr, checkEvery: mirrorReport}
 	var to destination
 	f.StringVar(&m.prefix, "prefix", "", "copy only keys with this prefix")
 	f.StringVar(&m.newPrefix, "dest-prefix", "", "prefix at the destination in place of --prefix")
@@ -128,11 +131,12 @@ its lease there. Other keys of the destination are kept.`,
 // refuseLoop returns an error if the mirror would copy its own writes without end. It recognises the source only by a common
 // endpoint, because separate clusters may have the same ID.
 func (m *mirror) refuseLoop() error {
-	if !strings.HasPrefix(m.name([]byte(m.prefix)), m.prefix) {
-		return nil
-	}
 	for _, to := range m.to.Endpoints() {
-		if slices.ContainsFunc(m.from.Endpoints(), func(from string) bool { return withoutScheme(from) == withoutScheme(to) }) {
+		if !slices.ContainsFunc(m.from.Endpoints(), func(from string) bool { return withoutScheme(from) == withoutScheme(to) }) {
+			continue
+		}
+		m.oneCluster = true
+		if strings.HasPrefix(m.name([]byte(m.prefix)), m.prefix) {
 			return badArguments("the destination %s is also the source, and the copies would be copied again: set --endpoints, or a --dest-prefix outside --prefix", to)
 		}
 	}
@@ -176,8 +180,13 @@ func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 	})
 	defer report.Wait()
 	defer stop()
-	watching, end := context.WithCancel(ctx)
-	defer end()
+	watching, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	report.Go(func() {
+		if err := m.awaitRestore(reporting); err != nil {
+			end(err)
+		}
+	})
 	defer func() {
 		if m.next > 0 {
 			fmt.Fprintf(t.stderr, "To continue the mirror, add --rev %d\n", m.next)
@@ -193,7 +202,32 @@ func (t *tool) runMirror(ctx context.Context, m *mirror, rev int64) error {
 	}
 	// Without progress notifications, the watch of a quiet prefix would resume at a compacted revision.
 	changes := m.from.Watch(watching, m.prefix, client.WithPrefix(), client.WithRev(m.next), client.WithProgressNotify())
-	return endedBy(ctx, m.follow(ctx, changes))
+	err := m.follow(ctx, changes)
+	if cause := context.Cause(watching); errors.Is(cause, errRestored) {
+		m.next = 0 // the mirror cannot continue
+		return cause
+	}
+	return endedBy(ctx, err)
+}
+
+// errRestored ends a mirror, because its watch would skip all changes up to the earlier revision.
+var errRestored = errors.New("the revision of the source has decreased, as after a snapshot restore: empty the destination, and start the mirror without --rev")
+
+// awaitRestore reads the revision of the source repeatedly. It returns errRestored if the revision decreases, and nil when ctx ends.
+func (m *mirror) awaitRestore(ctx context.Context) error {
+	for known := int64(0); ; {
+		if res, err := m.from.Get(ctx, cmp.Or(m.prefix, "\x00"), client.WithCountOnly()); err == nil { // the watch reports other errors
+			if res.Header.GetRevision() < known {
+				return errRestored
+			}
+			known = res.Header.GetRevision()
+		}
+		select {
+		case <-time.After(m.checkEvery):
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 // copyAll copies the keys at one revision.
@@ -274,6 +308,9 @@ func (m *mirror) write(ctx context.Context, changes []change) error {
 	if i := slices.IndexFunc(changes, func(c change) bool { return c.key == "" }); i >= 0 {
 		fmt.Fprintf(m.warnings, "Warning: skipping the key %q, which is empty without its prefix\n", m.prefix)
 		changes = slices.Delete(changes, i, i+1)
+	}
+	if i := slices.IndexFunc(changes, func(c change) bool { return m.oneCluster && strings.HasPrefix(c.key, m.prefix) }); i >= 0 {
+		return fmt.Errorf("the copy %.100q would change a key below --prefix in the source itself: choose another --dest-prefix", changes[i].key)
 	}
 	for len(changes) > 0 {
 		var ops []client.Op
