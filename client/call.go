@@ -158,6 +158,8 @@ func callOn[R any, M message[R]](ctx context.Context, c *Client, conn *grpc.Clie
 		err := c.invoke(ctx, conn, token, m, req, M(res))
 		if err == nil {
 			err = c.order.check(m, M(res), seen)
+		} else if lags(req, err, seen) {
+			err = errOlder
 		}
 		return err
 	})

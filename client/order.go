@@ -1,17 +1,22 @@
 package client
 
 import (
+	"errors"
 	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"etcd.alt/api/errs"
+	"etcd.alt/api/etcdserverpb"
 )
 
 // Ordered returns a client whose reads never go back in time. Reads with WithSerializable are answered by
 // any member, and one may be behind another. The client compares the revision of each answer with the
 // highest one that it had seen before the call, including in writes and watch events. If an answer is
-// older, the client asks again, and so reaches the other members in turn, until ctx ends.
+// older, the client asks again, and so reaches the other members in turn, until ctx ends. It does the same if
+// a member refuses a Get at such a revision as a future one.
 //
 // Reads without WithSerializable are always ordered. Responses of GetStream are not checked. The client
 // shares connections with c, but tracks its own highest revision. Close of either closes both.
@@ -64,4 +69,10 @@ func (o *order) check(m method, res proto.Message, seen int64) error {
 	}
 	o.note(revision)
 	return nil
+}
+
+// lags reports whether a member has refused a serializable range at a revision that the client has already seen.
+func lags(req proto.Message, err error, seen int64) bool {
+	r, ok := req.(*etcdserverpb.RangeRequest)
+	return ok && r.Serializable && r.Revision <= seen && errors.Is(err, errs.FutureRev)
 }

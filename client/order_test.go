@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 )
 
@@ -48,6 +49,25 @@ func TestOrdered_ReadsNeverGoBack(t *testing.T) {
 		_, err = c.Get(short, "k", WithSerializable())
 		require.True(t, errors.Is(err, context.DeadlineExceeded), err)
 		require.ErrorContains(t, err, "the member is behind an answer that this client has seen")
+	})
+}
+
+func TestOrdered_AsksAgainForARevisionThatItHasSeen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := 0
+		f := startNear(t, func(c *received) error {
+			if calls++; calls%2 == 0 { // every second call reaches a member that lags
+				return errs.FutureRev
+			}
+			return c.stream.SendMsg(&etcdserverpb.RangeResponse{Header: header(6)})
+		})
+		c, ctx := connectTo(t, Config{Endpoints: []string{f.address}}).Ordered(), within(t, time.Minute)
+		for _, revision := range []int64{0, 6} {
+			_, err := c.Get(ctx, "k", WithSerializable(), WithRev(revision))
+			require.NoError(t, err)
+		}
+		_, err := c.Get(ctx, "k", WithSerializable(), WithRev(7))
+		require.ErrorIs(t, err, errs.FutureRev)
 	})
 }
 
