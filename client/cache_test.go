@@ -176,8 +176,10 @@ func TestCache_LatestFailsAfterARestore(t *testing.T) {
 	require.Eventually(t, func() bool { _, err := k.Latest(ctx); return err != nil }, 20*time.Second, time.Millisecond)
 	require.ErrorIs(t, k.Err(), cache.ErrRestored)
 
-	_, err = restored.Put(ctx, "p/k", "new")
+	put, err := restored.Put(ctx, "p/k", "new")
 	require.NoError(t, err)
+	_, err = k.Wait(ctx, put.Header.Revision)
+	require.ErrorIs(t, err, cache.ErrRestored)
 	_, err = k.Latest(ctx)
 	require.ErrorIs(t, err, cache.ErrRestored, "the cluster has reached the revision of the cache again")
 }

@@ -118,6 +118,9 @@ func (k *Cache) Wait(ctx context.Context, revision int64) (*View, error) {
 	var again *time.Ticker
 	for {
 		changed := k.next()
+		if errors.Is(k.Err(), ErrRestored) { // the revisions of the view are not those of the cluster
+			return nil, ErrRestored
+		}
 		if v := k.View(); v.revision >= revision {
 			return v, nil
 		}
