@@ -103,11 +103,11 @@ func TestEndpoints_SlowReader(t *testing.T) {
 	all := map[string]endpoints.Update{}
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
 		for _, u := range nextUpdates(t, w) {
-			all[u.Key] = u
+			if all[u.Key] = u; u.Op == endpoints.Delete {
+				delete(all, u.Key)
+			}
 		}
-		assert.Equal(collect, map[string]endpoints.Update{
-			"svc/a": {Key: "svc/a", Endpoint: endpoints.Endpoint{Addr: "3"}}, "svc/b": {Op: endpoints.Delete, Key: "svc/b"},
-		}, all)
+		assert.Equal(collect, map[string]endpoints.Update{"svc/a": {Key: "svc/a", Endpoint: endpoints.Endpoint{Addr: "3"}}}, all)
 	}, time.Minute, time.Millisecond)
 	require.NoError(t, m.AddEndpoint(ctx, "svc/a", endpoints.Endpoint{Addr: "4"}))
 	require.NoError(t, c.Close())

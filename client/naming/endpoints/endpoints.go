@@ -70,8 +70,8 @@ type Manager interface {
 	List(ctx context.Context) (Key2EndpointMap, error)
 	// NewWatchChannel returns a channel of updates. The first delivery has all endpoints, and is empty
 	// if there are none. Later deliveries have the changes. If the reader is slow, it gets only the
-	// last change of each key. The channel is closed when ctx ends, when the client is closed, or when
-	// its user loses the permission to read.
+	// last change of each key, and none for an endpoint that was added and deleted meanwhile.
+	// The channel is closed when ctx ends, when the client is closed, or when its user loses the permission to read.
 	//
 	// The first delivery needs no leader. If it comes from a member that lags, the missing changes follow it.
 	NewWatchChannel(ctx context.Context) (WatchChannel, error)

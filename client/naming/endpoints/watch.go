@@ -15,7 +15,7 @@ const relistPause = 100 * time.Millisecond
 
 // NewWatchChannel implements Manager.
 func (m *manager) NewWatchChannel(ctx context.Context) (WatchChannel, error) {
-	w := &watcher{m: m, known: map[string]bool{}, latest: map[string]*Update{}, out: make(chan []*Update)}
+	w := &watcher{m: m, known: map[string]bool{}, latest: map[string]*Update{}, unseen: map[string]bool{}, out: make(chan []*Update)}
 	next, err := w.relist(ctx)
 	if err != nil {
 		return nil, err
@@ -32,6 +32,7 @@ type watcher struct {
 	known     map[string]bool    // keys of the endpoints that exist once pending is applied
 	pending   []*Update          // updates that the reader has not taken; replaced ones have no key
 	latest    map[string]*Update // the newest of pending, by key
+	unseen    map[string]bool    // keys in pending that the reader does not have
 	begun     bool               // the reader has taken the first delivery
 	out       chan []*Update
 	compacted int64 // the compaction revision that ended the last watch
@@ -58,18 +59,25 @@ func (w *watcher) relist(ctx context.Context) (next int64, err error) {
 	return revision + 1, nil
 }
 
-// note adds an update to pending, in place of an older one with the same key.
+// note adds an update to pending, in place of an older one with the same key. If the reader does not have a deleted endpoint, it gets no update.
 func (w *watcher) note(u *Update) {
-	if u.Op == Delete {
-		if !w.known[u.Key] {
-			return
-		}
-		delete(w.known, u.Key)
-	} else {
-		w.known[u.Key] = true
+	if u.Op == Delete && !w.known[u.Key] {
+		return
 	}
 	if old := w.latest[u.Key]; old != nil {
 		old.Key = ""
+	} else if !w.known[u.Key] {
+		w.unseen[u.Key] = true
+	}
+	if u.Op == Add {
+		w.known[u.Key] = true
+	} else {
+		delete(w.known, u.Key)
+	}
+	if u.Op == Delete && w.unseen[u.Key] {
+		delete(w.unseen, u.Key)
+		delete(w.latest, u.Key)
+		return
 	}
 	w.pending, w.latest[u.Key] = append(w.pending, u), u
 }
@@ -109,7 +117,7 @@ func (w *watcher) follow(ctx context.Context, next int64) error {
 		}
 		select {
 		case out <- w.pending:
-			w.pending, w.latest, w.begun = nil, map[string]*Update{}, true
+			w.pending, w.latest, w.unseen, w.begun = nil, map[string]*Update{}, map[string]bool{}, true
 		case res, ok := <-changes:
 			if !ok {
 				return context.Canceled

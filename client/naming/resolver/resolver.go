@@ -3,14 +3,17 @@
 //	builder, err := resolver.NewBuilder(c)
 //	conn, err := grpc.NewClient("etcd:///shop/cart",
 //		grpc.WithResolvers(builder),
+//		grpc.WithIdleTimeout(0),
 //		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"round_robin":{}}]}`),
 //		grpc.WithTransportCredentials(credentials))
 //
 // The connection follows the endpoints that package endpoints has registered for the target
 // "shop/cart". Without the service config, grpc-go uses one of the addresses until it fails.
 //
-// If etcd cannot be reached, the connection keeps the addresses that it has. The builder does not own
-// the client: close the connections first, and then the client.
+// If etcd cannot be reached, the connection keeps the addresses that it has. Without the idle timeout of 0, grpc-go drops
+// them after 30 minutes without a call, and the next call waits for etcd.
+//
+// The builder does not own the client: close the connections first, and then the client.
 package resolver
 
 import (
