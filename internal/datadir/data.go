@@ -148,17 +148,14 @@ func (d *Data) open(o *Options) error {
 	if err != nil {
 		return err
 	}
-	if path == "" {
+	used := path != ""
+	if !used {
 		if err := d.bootstrap(o); err != nil {
 			return fmt.Errorf("bootstrap: %w", err)
 		}
 		path = d.directory.file(firstStore)
 	} else if err := d.directory.clearBootstrap(); err != nil {
 		return err // the file that names the store may not be durable, so the other stores must stay
-	} else if err := d.refuseOutdatedStore(o, path); err != nil {
-		return err
-	} else if err := d.directory.clearStores(path); err != nil {
-		return err
 	}
 	if err := d.directory.lockLog(); err != nil {
 		return err
@@ -166,6 +163,14 @@ func (d *Data) open(o *Options) error {
 	d.directory.anchored.anchor(d.directory.home, o.Log)
 	if err := d.directory.refuseSecondLog(); err != nil {
 		return err
+	}
+	if used {
+		if err := d.refuseOutdatedStore(o, path); err != nil {
+			return err
+		}
+		if err := d.directory.clearStores(path); err != nil {
+			return err
+		}
 	}
 	for _, dir := range []string{d.directory.home, path} {
 		if err := d.directory.restrict(dir, true); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"etcd.alt/internal/store"
+	"etcd.alt/internal/wal"
 )
 
 // contents returns the files below a directory, by their paths.
@@ -97,7 +98,7 @@ func TestOpen_RefusesASecondLog(t *testing.T) {
 	old.Log = t.TempDir()
 	d, err := Open(old)
 	require.NoError(t, err)
-	fillLog(t, d, 1, 5)
+	require.NoError(t, d.Log.Reset(wal.Position{Index: 900, Term: 1})) // the restored store would look outdated, too
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 	openAndClose(t, restored)
 

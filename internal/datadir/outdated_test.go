@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"etcd.alt/internal/store"
 	"etcd.alt/internal/wal"
@@ -89,6 +90,25 @@ func TestOpen_WithAnOutdatedPointerDeletesNoStore(t *testing.T) {
 		require.NoError(t, fs.WriteFile(pointer, right))
 		requireApplied(t, fs, 9)
 	}
+}
+
+// The header of the only segment says that it begins after entry 12, but the segment overwrites the entries from 7 on.
+func TestOpen_AcceptsAStoreWithinOverwrittenEntries(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 2)
+	for _, part := range []struct{ first, last, term, commit uint64 }{{3, 12, 2, 6}, {7, 14, 3, 14}} {
+		b := wal.Batch{HardState: &raftpb.HardState{Term: &part.term, Commit: &part.commit}}
+		for index := part.first; index <= part.last; index++ {
+			b.Entries = append(b.Entries, &raftpb.Entry{Index: new(index), Term: &part.term, Data: make([]byte, 1400)})
+		}
+		require.NoError(t, errors.Join(d.Log.Append(b), d.Log.Sync()))
+	}
+	require.NoError(t, d.Log.Release(14))
+	setApplied(t, d, 9, 3) // as Replace does with the state of a member that lags
+	begins, err := wal.Beginning(wal.Options{FS: fs, Dir: "data/log", ClusterID: d.Identity.ClusterID, MemberID: d.Identity.MemberID})
+	require.NoError(t, err)
+	require.EqualValues(t, 12, begins)
+	requireApplied(t, cutPower(t, d, fs), 9)
 }
 
 func TestOpen_NamesAMissingMarker(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 )
 
 // ReadLog checks the log of a stopped member, and calls use with it while the log is locked. It changes no file,
-// and needs no store: it works even if the member can no longer start. log is the value of --wal-dir; if it is "", the
+// and needs no store: it works even if the store is lost or damaged. log is the value of --wal-dir; if it is "", the
 // log is read from where it was at the last start, unless that was a relative --wal-dir.
 func ReadLog(disk vfs.FS, path, log string, use func(*wal.Content) error) (err error) {
 	d := &directory{fs: disk, path: path, home: disk.PathJoin(path, homeDir)}

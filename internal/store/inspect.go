@@ -9,7 +9,7 @@ import (
 // Inspect passes the identity and the applied record of the existing store in o.Dir to check, and returns the error of check. The record is
 // zero if nothing was applied. A store without an identity is an error. If a damaged end of the manifest may be the cause, the error names it.
 //
-// Unlike Open, Inspect changes no file. Open deletes the files that the manifest does not name, and these are needed if the
+// Unlike Open, Inspect changes no data. Open deletes the files that the manifest does not name, and these are needed if the
 // manifest itself is outdated.
 func Inspect(o Options, check func(Identity, Applied) error) error {
 	o.ReadOnly, o.skipRecords = true, true

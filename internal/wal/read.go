@@ -42,8 +42,9 @@ func Read(fs vfs.FS, dir string) (*Content, error) {
 	return c, nil
 }
 
-// Beginning returns the index up to which the log in o.Dir was released or reset, and 0 if the directory has no segment. It reads only the
-// headers of the segments, and changes nothing. It returns an *IdentityError for the log of another member.
+// Beginning returns an index after which the log in o.Dir has all entries: Content.Prev is not above it. It is 0 if the directory has
+// no segment. Beginning reads only the headers of the segments, and changes nothing.
+// It returns an *IdentityError for the log of another member.
 func Beginning(o Options) (index uint64, err error) {
 	o = o.withDefaults()
 	ids, _, err := listSegments(o.FS, o.Dir)
