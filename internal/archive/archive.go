@@ -52,7 +52,7 @@ func (a *Archive) Close() {
 func (a *Archive) routine() {
 	again := time.NewTicker(retryPause)
 	defer again.Stop()
-	for stopping := false; !stopping; {
+	for stopping, verified := false, false; !stopping; {
 		wake := a.wake
 		if a.failure != "" { // retry only on the ticker: each attempt encodes the waiting entries again
 			wake = nil
@@ -65,10 +65,16 @@ func (a *Archive) routine() {
 		}
 		err := a.Write()
 		a.report(err)
-		if err == nil && !stopping && !a.basing.Load() && a.BaseDue() {
+		if err != nil || stopping {
+			continue
+		}
+		if !a.basing.Load() && a.BaseDue() {
 			a.basing.Store(true)
 			a.running.Go(a.addBase)
+		} else if !verified { // if the start makes a base, later states need no older file
+			a.running.Go(func() { a.Verify(a.stop) })
 		}
+		verified = true
 	}
 }
 

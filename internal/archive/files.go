@@ -75,7 +75,7 @@ func lastFile(bases []base, segments []segment) string {
 	return ""
 }
 
-// prune deletes the bases that are older than the retention, except the newest of them, and the entries
+// prune deletes the bases that are older than the retention, except the newest whole one, and the entries
 // before the oldest base that stays. seen is a time that has certainly passed since the newest base.
 func prune(fs vfs.FS, dir string, now time.Time, retention, seen time.Duration) error {
 	bases, segments, err := list(fs, dir)
@@ -83,6 +83,12 @@ func prune(fs vfs.FS, dir string, now time.Time, retention, seen time.Duration) 
 		return err
 	}
 	keep := oldestNeeded(bases, now, retention, seen)
+	for i := keep; keep > 0 && i >= 0; i-- { // an earlier base can replace a damaged one
+		if checkBase(fs, dir, bases[i]) == nil {
+			keep = i
+			break
+		}
+	}
 	for _, b := range bases[:keep] {
 		if err := remove(fs, fs.PathJoin(dir, b.name)); err != nil {
 			return err
