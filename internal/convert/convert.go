@@ -348,7 +348,8 @@ func appliedTerm(file *backup.File, clusterVersion string, log *upstream.Log) (u
 	implausible := term == 0 || term > log.HardState.GetTerm()
 	switch {
 	case log.Term == 0 && (implausible || clusterVersion < "3.5"):
-		return 0, fmt.Errorf("the log lacks entry %d, the last one of the database, as after a power cut: %s", index, advice)
+		return 0, fmt.Errorf("the log lacks entry %d, the last one of the database: if this is a copy, copy %s/wal again; "+
+			"after a power cut, %s (repeat the put until it succeeds)", index, memberDir, advice)
 	case log.Term != 0 && (implausible || term < log.Term || log.Committed >= index):
 		return log.Term, nil
 	}

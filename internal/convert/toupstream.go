@@ -68,7 +68,7 @@ func (c *conversion) toUpstream(target string) error {
 		FS: c.FS, Path: c.Path, Log: c.Log, WAL: wal.Options{Salt: rand.Uint64()}, CallerHasLock: true,
 		KeptEntries: 1, // applied entries are not needed
 		Begin: func() (datadir.Beginning, error) {
-			return datadir.Beginning{}, errors.New("there is no data of this program")
+			return datadir.Beginning{}, fmt.Errorf("there is no data of this program: %s is missing", c.path(memberDir, currentFile))
 		},
 	})
 	if err != nil {
