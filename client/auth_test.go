@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -346,6 +347,38 @@ func TestLogin_FindsAMemberThatMakesTokens(t *testing.T) {
 
 	_, err := connectTo(t, Config{Endpoints: []string{a.address, b.address}, DialTimeout: 2 * time.Second}).Authenticate(within(t, time.Minute), "u", "p")
 	require.ErrorIs(t, err, errs.VerifyOnly)
+	_, err = New(t.Context(), Config{Endpoints: []string{a.address, b.address}, DialTimeout: 2 * time.Second, Username: "u", Password: "p"})
+	require.ErrorIs(t, err, errs.VerifyOnly)
+}
+
+// The token has expired, and the only member with a private key restarts.
+func TestWatch_WaitsForAMemberThatMakesTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logins atomic.Int64
+		const back = 2 + 2*maxLogins // the first login after the restart
+		f := startNear(t, func(c *received) error {
+			if c.method == methodAuthenticate.path {
+				if n := logins.Add(1); n > 1 && n < back {
+					return answer(errs.Status(errs.VerifyOnly))
+				}
+				return c.stream.SendMsg(&etcdserverpb.AuthenticateResponse{Token: fmt.Sprint(logins.Load())})
+			}
+			if logins.Load() < back {
+				return answer(errs.Status(errs.InvalidAuthToken))
+			}
+			var request etcdserverpb.WatchRequest
+			if err := c.stream.RecvMsg(&request); err != nil {
+				return err
+			}
+			err := c.stream.SendMsg(&etcdserverpb.WatchResponse{Header: header(1), WatchId: request.GetCreateRequest().GetWatchId(), Created: true})
+			<-c.ctx.Done()
+			return err
+		})
+		c := connectTo(t, Config{Endpoints: []string{f.address}, Username: "u", Password: "p"})
+		res := <-c.Watch(within(t, time.Hour), "k", WithCreatedNotify())
+		require.NoError(t, res.Err())
+		require.True(t, res.Created)
+	})
 }
 
 // Authentication is enabled after the client has started. The member denies calls without a token by their certificate.

@@ -70,9 +70,7 @@ func New(ctx context.Context, config Config) (*Client, error) {
 		return nil, err
 	}
 	if config.Username != "" {
-		ctx, cancel := context.WithTimeout(ctx, config.DialTimeout)
-		defer cancel()
-		if err := c.authenticate(ctx, ""); err != nil {
+		if err := c.logInFirst(ctx); err != nil {
 			c.Close() // the login may have started checks of members
 			return nil, fmt.Errorf("client: log in: %w", err)
 		}

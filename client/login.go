@@ -76,6 +76,19 @@ func (l *login) interrupted(ctx context.Context) error {
 	return &ended{ctx.Err(), "waiting for a login"}
 }
 
+// logInFirst gets the first token within DialTimeout. If members without a private key have answered until then, it returns their error.
+func (c *Client) logInFirst(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, c.config.DialTimeout)
+	defer cancel()
+	err := c.authenticate(limited, "")
+	c.auth.mu.Lock()
+	defer c.auth.mu.Unlock()
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && errors.Is(c.auth.mu.failure, errs.VerifyOnly) {
+		return c.auth.mu.failure
+	}
+	return err
+}
+
 // logIn replaces the token with which a call was refused, unless another call has done so already.
 //
 // If ctx ends, the login continues for up to DialTimeout from its start. Otherwise a client would never get a token if the

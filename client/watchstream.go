@@ -196,6 +196,9 @@ func (s *watchStream) routineWatch() {
 				continue
 			case err == nil:
 				err = errs.WatchCanceled // continue, but after a pause
+			case errors.Is(err, errs.VerifyOnly) && token != "": // the member that made the last token is away
+				s.c.logger.Warn("watches wait for a member that makes tokens", zap.Error(err))
+				logins, err = logins-1, errs.WatchCanceled
 			}
 		}
 		if !s.mayContinue(err) {
