@@ -90,8 +90,7 @@ func (i illness) Error() string { return string(i) }
 // checkHealth returns nil if an endpoint answers a linearizable read and reports no alarm. A read that fails
 // with PermissionDenied counts as answered.
 func (t *tool) checkHealth(ctx context.Context, config client.Config, endpoint string) error {
-	config.Endpoints = []string{endpoint}
-	c, err := client.New(ctx, config)
+	c, err := t.connectOnly(ctx, config, endpoint)
 	if err != nil {
 		return err
 	}
@@ -115,6 +114,30 @@ func (t *tool) checkHealth(ctx context.Context, config client.Config, endpoint s
 		return illness("Active Alarm(s): " + text.String())
 	}
 	return nil
+}
+
+// connectOnly returns a client of one of the endpoints of config. If that member makes no tokens, the token comes from another one.
+func (t *tool) connectOnly(ctx context.Context, config client.Config, endpoint string) (*client.Client, error) {
+	one := config
+	one.Endpoints = []string{endpoint}
+	c, err := client.New(ctx, one)
+	if !errors.Is(err, errs.VerifyOnly) || len(config.Endpoints) == 1 {
+		return c, err
+	}
+	config.Username, config.Password = "", ""
+	all, err := client.New(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	defer all.Close()
+	limited, cancel := context.WithTimeout(ctx, t.global.commandTimeout)
+	defer cancel()
+	login, err := all.Authenticate(limited, one.Username, one.Password)
+	if err != nil {
+		return nil, err
+	}
+	one.Username, one.Password, one.Token = "", "", login.Token
+	return client.New(ctx, one)
 }
 
 func (t *tool) shownHealth(list []health) shown {
