@@ -64,5 +64,8 @@ func (l *Log) settle(scans []*scan) error {
 		return fmt.Errorf("wal: sync directory: %w", err)
 	}
 	l.synced = l.end
+	if n := len(scans); n > 1 { // a crash may have lost the mark, and the first release wrote none
+		markEnd(scans[n-2].window.file, l.header.beforeEnd, l.header.beforeSum)
+	}
 	return nil
 }

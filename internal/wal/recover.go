@@ -289,7 +289,7 @@ func (r *recovery) checkEnd(s *scan) error {
 		return fmt.Errorf("wal: read segment %d: %w", l.header.id, err)
 	}
 	if bytes.Equal(b, mark) {
-		return &CorruptError{File: l.path(l.header.id + 1), Reason: "the segment is missing"}
+		return &CorruptError{File: s.path, Offset: l.end, Reason: fmt.Sprintf("the next segment, %s, is missing", segmentName(l.header.id+1))}
 	}
 	return nil
 }

@@ -64,19 +64,39 @@ func TestOpen_FailedReadIsNotATornTail(t *testing.T) {
 
 // A lost last segment leaves no gap in the numbers. Only the end mark of the segment before shows the loss.
 func TestOpen_RefusesALogWithoutItsLastSegment(t *testing.T) {
-	fs := disk.New()
-	l, err := Create(testOptions(fs), Position{}, nil)
+	whole := disk.New()
+	l, err := Create(testOptions(whole), Position{}, nil)
 	require.NoError(t, err)
 	for i := uint64(1); len(l.segments) < 3; i++ {
 		appendSynced(t, l, Batch{Entries: entries(i, i, 1)})
 	}
-	fs = fs.KillImage()
-	require.NoError(t, fs.Remove(l.path(3)))
-	_, readErr := Read(fs, l.opts.Dir)
-	_, _, openErr := Open(testOptions(fs))
-	for _, err := range []error{readErr, openErr} {
-		require.Equal(t, &CorruptError{File: l.path(3), Reason: "the segment is missing"}, err)
+	restarted := whole.CrashImage(disk.LoseAll{}) // the mark is lost, and the start writes it again
+	again, _, err := Open(testOptions(restarted))
+	require.NoError(t, err)
+	require.NoError(t, again.Close())
+
+	for _, fs := range []*disk.FS{whole.KillImage(), restarted} {
+		require.NoError(t, fs.Remove(l.path(3)))
+		want := &CorruptError{File: l.path(2), Offset: l.header.beforeEnd, Reason: "the next segment, " + segmentName(3) + ", is missing"}
+		_, err := Read(fs, l.opts.Dir)
+		require.Equal(t, want, err)
+		_, _, err = Open(testOptions(fs))
+		require.Equal(t, want, err)
+		require.Equal(t, l.header.prev, acceptLoss(t, fs, err))
 	}
+}
+
+// acceptLoss cuts the log at the damage, as docs/recovery.md describes, and returns its last entry afterwards.
+func acceptLoss(t *testing.T, fs *disk.FS, refusal error) Position {
+	t.Helper()
+	var damage *CorruptError
+	require.ErrorAs(t, refusal, &damage)
+	b, err := fs.ReadFile(damage.File)
+	require.NoError(t, err)
+	require.NoError(t, fs.WriteFile(damage.File, append(b[:damage.Offset], make([]byte, 4096)...)))
+	l, _, err := Open(testOptions(fs))
+	require.NoError(t, err)
+	return l.Last()
 }
 
 // An incomplete copy of the last segment looks like a torn tail, except for the size of the file.
@@ -106,6 +126,7 @@ func TestOpen_RefusesALastSegmentThatWasCut(t *testing.T) {
 			} else {
 				require.ErrorContains(t, err, path)
 				require.ErrorContains(t, err, "the file was cut")
+				require.InDelta(t, l.last.Index, acceptLoss(t, cut, err).Index, 1, "at most the last batch is lost")
 			}
 		}
 	}

@@ -54,7 +54,9 @@ func (l *Log) begin(h segmentHeader) error {
 	}
 	if l.active != nil {
 		l.segments[len(l.segments)-1].size = l.end
-		l.markEnd()
+		if !l.opts.NoSync { // a power cut could keep the mark, and lose the later segment
+			markEnd(l.active, l.end, l.sum)
+		}
 		_ = l.active.Close() // synced, or not needed any more
 	}
 	l.segments = append(l.segments, segment{id: h.id, prev: h.prev})
@@ -72,13 +74,9 @@ func (l *Log) begin(h segmentHeader) error {
 	return nil
 }
 
-// markEnd records in the active segment that a later one is durable, so that a start notices the loss of the later one.
-// The log is valid without the mark, so it is not synced, and an error is ignored.
-func (l *Log) markEnd() {
-	if !l.opts.NoSync { // a power cut could keep the mark, and lose the later segment
-		_, _ = l.active.WriteAt(endMark(l.sum), l.end)
-	}
-}
+// markEnd records in a segment that a later one is durable, so that a start notices the loss of the later one. end and sum
+// belong to the last batch. The log is valid without the mark, so it is not synced, and an error is ignored.
+func markEnd(segment vfs.File, end int64, sum uint32) { _, _ = segment.WriteAt(endMark(sum), end) }
 
 // deleteOldest removes the first segment.
 func (l *Log) deleteOldest() error {
