@@ -349,6 +349,7 @@ func TestLogin_FindsAMemberThatMakesTokens(t *testing.T) {
 	require.ErrorIs(t, err, errs.VerifyOnly)
 	_, err = New(t.Context(), Config{Endpoints: []string{a.address, b.address}, DialTimeout: 2 * time.Second, Username: "u", Password: "p"})
 	require.ErrorIs(t, err, errs.VerifyOnly)
+	require.ErrorIs(t, err, context.DeadlineExceeded, "etcdctl watch and the discovery try again after a timeout")
 }
 
 // The token has expired, and the only member with a private key restarts.

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -76,15 +77,16 @@ func (l *login) interrupted(ctx context.Context) error {
 	return &ended{ctx.Err(), "waiting for a login"}
 }
 
-// logInFirst gets the first token within DialTimeout. If members without a private key have answered until then, it returns their error.
+// logInFirst gets the first token within DialTimeout. If only members without a private key have answered by then, the error
+// matches both errs.VerifyOnly and context.DeadlineExceeded. The caller may try again, because the signing member may be restarting.
 func (c *Client) logInFirst(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, c.config.DialTimeout)
 	defer cancel()
 	err := c.authenticate(limited, "")
 	c.auth.mu.Lock()
 	defer c.auth.mu.Unlock()
-	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && errors.Is(c.auth.mu.failure, errs.VerifyOnly) {
-		return c.auth.mu.failure
+	if err != nil && errors.Is(limited.Err(), context.DeadlineExceeded) && errors.Is(c.auth.mu.failure, errs.VerifyOnly) {
+		return fmt.Errorf("%w: %w", context.DeadlineExceeded, c.auth.mu.failure)
 	}
 	return err
 }
