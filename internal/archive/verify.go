@@ -41,7 +41,10 @@ func checkBase(fs vfs.FS, dir string, b base) error {
 	if err != nil {
 		return err
 	}
-	return file.Close()
+	if !file.HasHash() {
+		err = fmt.Errorf("%s was cut: %w", file.Path, backup.ErrNoHash)
+	}
+	return errors.Join(err, file.Close())
 }
 
 // checkEntries returns an error if an entry is missing from next up to the beginning of the last file, which is being written.
@@ -59,7 +62,7 @@ func (w *Writer) checkEntries(next uint64, segments []segment, stop <-chan struc
 		case s.first > next && r.AfterGap: // that gap has already made a base due
 			return r.close()
 		case s.first > next:
-			err = fmt.Errorf("%s: the entries from %d to %d are missing", r.path, next, s.first-1)
+			err = fmt.Errorf("the entries from %d to %d are missing: the file before %s is lost or damaged", next, s.first-1, r.path)
 		case !last:
 			next, err = r.end(next, &p)
 		}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"crypto/sha256"
 	"testing"
 	"time"
 
@@ -11,11 +12,12 @@ import (
 	"etcd.alt/test/sim/disk"
 )
 
-func halve(t *testing.T, fs *disk.FS, path string) {
+// shorten removes the last bytes of a file.
+func shorten(t *testing.T, fs *disk.FS, path string, bytes int) {
 	t.Helper()
 	b, err := fs.ReadFile(path)
 	require.NoError(t, err)
-	require.NoError(t, fs.WriteFile(path, b[:len(b)/2]))
+	require.NoError(t, fs.WriteFile(path, b[:len(b)-bytes]))
 }
 
 func TestVerify_AcceptsAWholeArchive(t *testing.T) {
@@ -30,9 +32,10 @@ func TestVerify_AcceptsAWholeArchive(t *testing.T) {
 // The archive is an incomplete copy, and the member's log no longer has its entries.
 func TestStart_MakesABaseForAnIncompleteArchive(t *testing.T) {
 	for name, damage := range map[string]func(*disk.FS, base){
-		"the base is cut":           func(fs *disk.FS, b base) { halve(t, fs, "archive/"+b.name) },
+		"the base is cut":           func(fs *disk.FS, b base) { shorten(t, fs, "archive/"+b.name, 4096) },
+		"the base lacks its hash":   func(fs *disk.FS, b base) { shorten(t, fs, "archive/"+b.name, sha256.Size) },
 		"the first file is missing": func(fs *disk.FS, _ base) { require.NoError(t, fs.Remove("archive/"+segmentName(2))) },
-		"a later file is cut":       func(fs *disk.FS, _ base) { halve(t, fs, "archive/"+segmentName(3)) },
+		"a later file is cut":       func(fs *disk.FS, _ base) { shorten(t, fs, "archive/"+segmentName(3), 1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, fs, o := fileForEachEntry(t)
@@ -61,7 +64,7 @@ func TestPrune_KeepsAWholeBaseInPlaceOfACutOne(t *testing.T) {
 	bases, _, err := list(fs, "archive")
 	require.NoError(t, err)
 	intact := fs.KillImage()
-	halve(t, fs, "archive/"+bases[1].name)
+	shorten(t, fs, "archive/"+bases[1].name, sha256.Size)
 	for fs, want := range map[*disk.FS][]base{fs: bases, intact: bases[1:]} {
 		require.NoError(t, prune(fs, "archive", time.Now().Add(time.Hour), time.Minute, 0))
 		kept, _, err := list(fs, "archive")

@@ -65,6 +65,9 @@ func (f *File) open() error {
 // Close closes the file.
 func (f *File) Close() error { return f.file.Close() }
 
+// HasHash reports whether the size of the file has room for a SHA-256 after the last page.
+func (f *File) HasHash() bool { return f.sum }
+
 // Verify compares the file with the SHA-256 at its end. If the file has none, the error wraps ErrNoHash.
 func (f *File) Verify() error {
 	if f.size%pageUnit != 0 {
