@@ -77,7 +77,7 @@ func (l *login) interrupted(ctx context.Context) error {
 	return &ended{ctx.Err(), "waiting for a login"}
 }
 
-// logInFirst gets the first token within DialTimeout. If only members without a private key have answered by then, the error
+// logInFirst gets the first token within DialTimeout. If the last answer by then came from a member without a private key, the error
 // matches both errs.VerifyOnly and context.DeadlineExceeded. The caller may try again, because the signing member may be restarting.
 func (c *Client) logInFirst(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, c.config.DialTimeout)

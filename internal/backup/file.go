@@ -65,7 +65,7 @@ func (f *File) open() error {
 // Close closes the file.
 func (f *File) Close() error { return f.file.Close() }
 
-// HasHash reports whether the size of the file has room for a SHA-256 after the last page.
+// HasHash reports whether the 32 bytes of a SHA-256 follow the last page. Only Verify compares them.
 func (f *File) HasHash() bool { return f.sum }
 
 // Verify compares the file with the SHA-256 at its end. If the file has none, the error wraps ErrNoHash.
