@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -139,11 +140,10 @@ func (t *tool) readPart(left *int, take func(line string) error) error {
 			return &failure{exitInput, err}
 		}
 		*left -= len(line) + 1
-		line = strings.TrimSpace(line)
-		if line == "" {
+		if strings.TrimSpace(line) == "" {
 			return nil
 		}
-		if err := take(line); err != nil {
+		if err := take(strings.Trim(strings.TrimLeftFunc(line, unicode.IsSpace), blanks)); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,10 @@ import (
 	"etcd.alt/client"
 )
 
+// blanks separate the words of a line. Other white space, such as U+00A0 or U+3000, is part of a word. Otherwise the delete
+// of a key with such a character would be the delete of a range.
+const blanks = " \t\r\n\f"
+
 // parseCompare parses a comparison: target("key") op "value". Key and value may be quoted as in
 // Go, or with single quotes.
 func parseCompare(line string) (client.Cmp, error) {
@@ -119,13 +123,13 @@ func operator(s string) (op, rest string, ok bool) {
 	return "", "", false
 }
 
-// splitArguments splits a line at white space. Text in double quotes may contain Go escapes; text in single quotes
+// splitArguments splits a line at blanks. Text in double quotes may contain Go escapes; text in single quotes
 // is literal. A quote inside an unquoted word is an ordinary character, as in {"a":1}.
 func splitArguments(line string) ([]string, error) {
 	var args []string
-	for line = strings.TrimSpace(line); line != ""; line = strings.TrimLeftFunc(line, unicode.IsSpace) {
+	for line = strings.TrimLeft(line, blanks); line != ""; line = strings.TrimLeft(line, blanks) {
 		var arg strings.Builder
-		for line != "" && !startsWithSpace(line) {
+		for line != "" && strings.IndexByte(blanks, line[0]) < 0 {
 			part, rest, err := nextPart(line)
 			if err != nil {
 				return nil, err
@@ -138,14 +142,7 @@ func splitArguments(line string) ([]string, error) {
 	return args, nil
 }
 
-// startsWithSpace reports whether s begins with white space. It decodes a whole rune, because
-// one byte of a multi-byte character may look like white space.
-func startsWithSpace(s string) bool {
-	r, _ := utf8.DecodeRuneInString(s)
-	return unicode.IsSpace(r)
-}
-
-// nextPart returns the next quoted part, or the text up to white space.
+// nextPart returns the next quoted part, or the text up to a blank.
 func nextPart(s string) (part, rest string, err error) {
 	switch s[0] {
 	case '"':
@@ -161,7 +158,7 @@ func nextPart(s string) (part, rest string, err error) {
 		}
 		return part, rest, nil
 	}
-	n := strings.IndexFunc(s, unicode.IsSpace)
+	n := strings.IndexAny(s, blanks)
 	if n < 0 {
 		n = len(s)
 	}

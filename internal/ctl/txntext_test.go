@@ -72,6 +72,8 @@ func TestArgumentsAreSplit(t *testing.T) {
 		`put a ""`:              {"put", "a", ""},
 		`put 'a'"b"c`:           {"put", "abc"},
 		`put k {"a":"b"}`:       {"put", "k", `{"a":"b"}`},
+		"del a\u00a0z":          {"del", "a\u00a0z"},
+		"put 名 山\u3000太\u3000":  {"put", "名", "山\u3000太\u3000"},
 		`put k it's`:            {"put", "k", "it's"},
 		`get --rev=3 'don"t'`:   {"get", "--rev=3", `don"t`},
 		`put a "say \"hello\""`: {"put", "a", `say "hello"`},
@@ -127,6 +129,16 @@ func TestTxn_WarnsOfIgnoredArguments(t *testing.T) {
 	_, err := run.readTxn(false)
 	require.NoError(t, err)
 	require.Equal(t, putIgnores+"\n", bad.String())
+}
+
+func TestTxn_AWideSpaceEndsNoKey(t *testing.T) {
+	var lines []string
+	run := &tool{stdin: bufio.NewReader(strings.NewReader("\u00a0 del a\u3000 \r\n\u00a0\nnext\n"))}
+	require.NoError(t, run.readPart(new(100), func(line string) error {
+		lines = append(lines, line)
+		return nil
+	}))
+	require.Equal(t, []string{"del a\u3000"}, lines)
 }
 
 func TestTransactionsAreBounded(t *testing.T) {

@@ -59,7 +59,11 @@ func (t *tool) userAddCommand() *cobra.Command {
 // password only at the prompt.
 func (t *tool) newPassword(user string, interactive bool) (string, error) {
 	if !interactive {
-		return t.readPassword("")
+		password, err := t.readPassword("")
+		if strings.Trim(password, blanks) != password {
+			fmt.Fprintln(t.stderr, "Warning: the password begins or ends with a space or tab, which is part of it.")
+		}
+		return password, err
 	}
 	password, err := t.readPassword(fmt.Sprintf("Password of %s: ", user))
 	if err != nil {
