@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -55,6 +56,7 @@ type material struct {
 	pair        *tls.Certificate    // nil without a pair
 	authorities []*x509.Certificate // nil without a CA file
 	pool        *x509.CertPool      // has the authorities; nil without a CA file
+	ignored     error               // the reason why a part of the CA file is not used; nil if there is none
 	crl         *revocations        // nil without a CRL file
 
 	// The files from which the fields above were made.
@@ -127,11 +129,11 @@ func (f *Files) loadCA(m *material) error {
 	if err != nil {
 		return err
 	}
-	authorities := certificates(file.content)
+	authorities, ignored := certificates(file.content)
 	if len(authorities) == 0 {
 		return fmt.Errorf("%s %s: there is no certificate in it", f.CAName, f.CA)
 	}
-	m.authorities, m.pool, m.caFile = authorities, x509.NewCertPool(), file
+	m.authorities, m.ignored, m.pool, m.caFile = authorities, ignored, x509.NewCertPool(), file
 	for _, c := range authorities {
 		m.pool.AddCert(c)
 	}
@@ -166,17 +168,24 @@ func (f *Files) loadCRL(m *material, sameCA bool) error {
 }
 
 // certificates returns the certificates of a PEM bundle. As with the bundles of the system,
-// invalid ones are ignored.
-func certificates(text []byte) (all []*x509.Certificate) {
+// invalid ones are ignored. The error describes the first of them.
+func certificates(text []byte) (all []*x509.Certificate, ignored error) {
+	n := 0
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
+		if block.Type != "CERTIFICATE" && block.Type != "X509 CERTIFICATE" { // older tools write the latter
 			continue
 		}
+		n++
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
 			all = append(all, c)
+		} else if ignored == nil {
+			ignored = fmt.Errorf("certificate %d: %w", n, err)
 		}
 	}
-	return all
+	if ignored == nil && CutShort(text) {
+		ignored = errors.New("a PEM block is incomplete or damaged")
+	}
+	return all, ignored
 }
 
 const (
@@ -226,7 +235,16 @@ func CutShort(text []byte) bool {
 	return whole > 0 && begun > whole
 }
 
+// ErrNotAPath is the error for a setting that has PEM text. The text may be a private key, and must not be printed.
+var ErrNotAPath = errors.New("expected the path of a file, not its PEM content")
+
+// IsPEM reports whether the value of a setting has PEM text.
+func IsPEM(value string) bool { return strings.Contains(value, "-----BEGIN") }
+
 func readFile(setting, path string, limit int64) ([]byte, error) {
+	if IsPEM(path) {
+		return nil, fmt.Errorf("%s: %w", setting, ErrNotAPath)
+	}
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", setting, err)

@@ -20,8 +20,8 @@ type loaded struct {
 	generation int // changes with good
 }
 
-// warnings has a flag for each warning of warnStale.
-type warnings struct{ expired, early, crl bool }
+// warnings has a flag for each warning of warnOfDefects.
+type warnings struct{ expired, early, crl, ignored bool }
 
 // follower has the last valid contents of the files.
 type follower struct {
@@ -66,13 +66,17 @@ func follow(files Files, made *SelfSigned, logger *zap.Logger) (*follower, error
 	}
 	f.mu.good, f.mu.seen, f.mu.settled, f.mu.readAt = good, seen, !seen.fresh(now), now
 	f.last.Store(new(f.mu.loaded))
-	f.warnStale(now)
+	f.warnOfDefects(now)
 	return f, nil
 }
 
-// warnStale logs a warning if the certificate is outside its validity or a CRL is past its NextUpdate, once per generation.
-// Both remain in use. The caller holds the lock, unless the follower is not shared yet.
-func (f *follower) warnStale(now time.Time) {
+// warnOfDefects logs a warning if an authority is invalid, the certificate is outside its validity, or a CRL is past its NextUpdate,
+// once per generation. The files remain in use. The caller holds the lock, unless the follower is not shared yet.
+func (f *follower) warnOfDefects(now time.Time) {
+	if err := f.mu.good.ignored; !f.mu.warned.ignored && err != nil {
+		f.mu.warned.ignored = true
+		f.logger.Warn("ignoring an invalid certificate in the CA file", zap.String("setting", f.files.CAName), zap.String("file", f.files.CA), zap.Error(err))
+	}
 	if pair := f.mu.good.pair; !f.mu.warned.expired && pair != nil && pair.Leaf.NotAfter.Before(now) {
 		f.mu.warned.expired = true
 		f.logger.Warn("the certificate has expired and is still in use", zap.String("setting", f.files.CertName),
@@ -141,7 +145,7 @@ func (f *follower) awaitCheck() {
 // check reloads the files if they have changed. The caller holds the lock.
 func (f *follower) check() {
 	now := time.Now()
-	defer f.warnStale(now) // after any reload
+	defer f.warnOfDefects(now) // after any reload
 	if f.made != nil && f.mu.good.pair.Leaf.NotAfter.Before(now) {
 		if err := f.made.ensure(now); err != nil {
 			f.complain(err)

@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"bytes"
 	"crypto/x509"
 	"fmt"
 	"os"
@@ -316,4 +317,35 @@ func TestFollower_UsesThePreviousFilesWhileACheckHangs(t *testing.T) {
 		_, generation := f.now()
 		require.Equal(t, 1, generation)
 	})
+}
+
+func TestBundle_AnInvalidAuthorityIsLogged(t *testing.T) {
+	ca, other := newAuthority(t, "ca"), newAuthority(t, "other")
+	files := ca.issue("server")
+	first, second := contentOf(t, files.CA), contentOf(t, other.path("ca"))
+	for want, rest := range map[string][]byte{
+		"certificate 2: x509: ":    bytes.Join(slices.Delete(bytes.Split(second, []byte("\n")), 2, 3), []byte("\n")),
+		"is incomplete or damaged": second[:100],
+	} {
+		require.NoError(t, os.WriteFile(files.CA, slices.Concat(first, rest), 0o600))
+		core, logs := observer.New(zap.InfoLevel)
+		f, err := follow(files, nil, zap.New(core))
+		require.NoError(t, err)
+		f.now()
+		require.Equal(t, []string{"ignoring an invalid certificate in the CA file"}, messages(logs))
+		require.Contains(t, logs.All()[0].ContextMap()["error"], want)
+	}
+}
+
+func TestBundle_AcceptsTheOlderLabel(t *testing.T) {
+	all, ignored := certificates(bytes.ReplaceAll(contentOf(t, newAuthority(t, "ca").path("ca")), []byte(" CERTIFICATE-"), []byte(" X509 CERTIFICATE-")))
+	require.NoError(t, ignored)
+	require.Len(t, all, 1)
+}
+
+func TestFiles_AKeyInsteadOfItsPathIsNotPrinted(t *testing.T) {
+	files := newAuthority(t, "ca").issue("server")
+	files.Key = string(contentOf(t, files.Key))
+	_, err := follow(files, nil, nil)
+	require.EqualError(t, err, "--key-file: "+ErrNotAPath.Error())
 }
