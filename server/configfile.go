@@ -22,6 +22,8 @@ const (
 	maxConfigFile = 1 << 20
 	// maxConfigKeys bounds the keys of a configuration file, including those repeated through YAML aliases.
 	maxConfigKeys = 10_000
+	// secretSection begins the keys of the section that has a password.
+	secretSection = "discovery-config.client.auth."
 )
 
 // configFile is a configuration file, YAML or JSON, while it is read.
@@ -31,12 +33,14 @@ type configFile struct {
 	rows map[string]int  // rows of the table by their keys
 	has  map[string]bool // the paths of the sections that contain these keys
 	seen map[string]int  // the lines of the keys that were read
-	keys int
+	// sections has the line of each section that was read. Unlike seen, it includes merged mappings.
+	sections map[string]int
+	keys     int
 }
 
 // readFile applies the settings of a configuration file.
 func (in *intake) readFile(path string) {
-	f := &configFile{intake: in, path: path, rows: map[string]int{}, has: map[string]bool{}, seen: map[string]int{}}
+	f := &configFile{intake: in, path: path, rows: map[string]int{}, has: map[string]bool{}, seen: map[string]int{}, sections: map[string]int{}}
 	for i, s := range in.table {
 		key := s.key()
 		if key == "" {
@@ -139,10 +143,14 @@ func (f *configFile) merge(prefix string, value *yaml.Node) error {
 // key reads one key, which is a setting, a section or unknown.
 func (f *configFile) key(path string, key, value *yaml.Node) error {
 	if f.has[path] {
+		f.noteSection(path, key.Line)
 		return f.section(path+".", value)
 	}
 	row, ok := f.rows[path]
 	if !ok {
+		if strings.HasPrefix(path, secretSection) { // without a space or quotes, a password becomes a key
+			path = secretSection + "..."
+		}
 		f.warnings = append(f.warnings, fmt.Sprintf("unrecognized key %q in %s, line %d", path, f.path, key.Line))
 		return nil
 	}
@@ -154,31 +162,38 @@ func (f *configFile) key(path string, key, value *yaml.Node) error {
 	if isOnlyAnchorOrTag(value) { // its name may be a password
 		f.warnings = append(f.warnings, o.place+" has no value: text that begins with & or ! needs quotes")
 	}
+	value = resolved(value)
 	text, err := f.text(row, value)
 	switch {
 	case err != nil:
 		f.problems = append(f.problems, problem{about: []string{f.table[row].id()}, text: o.place + ": " + err.Error()})
-	case !isNull(value):
-		if f.take(row, o, text) {
-			f.checkUnit(row, o, text)
-			f.keepItems(row, value)
-		}
+	case isNull(value):
+		f.reset(row)
+	case f.take(row, o, text):
+		f.checkUnit(row, o, text)
+		f.keepItems(row, value)
 	}
 	return nil
 }
 
+// noteSection warns of a section that is given twice. Upstream reads only one of the two. Both count here,
+// so that no TLS setting is turned off unnoticed.
+func (f *configFile) noteSection(path string, line int) {
+	if before := f.sections[path]; before > 0 && before != line {
+		f.warnings = append(f.warnings, fmt.Sprintf("section %q is in %s twice, in lines %d and %d; the keys of both count", path, f.path, before, line))
+	}
+	f.sections[path] = line
+}
+
 // keepItems makes each item of a YAML list of common names one name, even if it has a comma, as in "Example, Inc.".
 func (f *configFile) keepItems(row int, n *yaml.Node) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
 	names, ok := f.table[row].value.(*list)
 	if !ok || n.Kind != yaml.SequenceNode || !strings.HasSuffix(f.table[row].fileKey, ".allowed-cn") {
 		return
 	}
 	*names = nil
 	for _, item := range n.Content {
-		*names = append(*names, strings.TrimSpace(item.Value))
+		*names = append(*names, strings.TrimSpace(scalar(item)))
 	}
 }
 
@@ -193,9 +208,6 @@ func (f *configFile) checkUnit(row int, o origin, text string) {
 
 // text returns a value in the form of a flag's value.
 func (f *configFile) text(row int, n *yaml.Node) (string, error) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
 	if n.Kind == yaml.ScalarNode {
 		return n.Value, nil
 	}
@@ -213,20 +225,36 @@ func (f *configFile) text(row int, n *yaml.Node) (string, error) {
 	_, pairs := f.table[row].value.(*featureGates)
 	var parts []string
 	for i := 0; i < len(n.Content); i++ {
-		part := n.Content[i]
+		part := resolved(n.Content[i])
 		switch {
 		case part.Kind != yaml.ScalarNode:
 			return "", errors.New("expected a list of single values")
 		case n.Kind == yaml.SequenceNode:
-			parts = append(parts, part.Value)
-		case pairs && n.Content[i+1].Kind == yaml.ScalarNode:
-			parts = append(parts, part.Value+"="+n.Content[i+1].Value)
+			parts = append(parts, scalar(part))
+		case pairs && resolved(n.Content[i+1]).Kind == yaml.ScalarNode:
+			parts = append(parts, part.Value+"="+scalar(n.Content[i+1]))
 			i++
 		default:
 			return "", errors.New("expected a list, not a section")
 		}
 	}
 	return strings.Join(parts, ","), nil
+}
+
+// resolved returns the node that an alias refers to, and any other node itself.
+func resolved(n *yaml.Node) *yaml.Node {
+	if n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+// scalar returns the text of a single value. Null has no text.
+func scalar(n *yaml.Node) string {
+	if n = resolved(n); isNull(n) {
+		return ""
+	}
+	return n.Value
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }

@@ -151,3 +151,38 @@ peer-transport-security: {trusted-ca-file: ca.crt}`)
 	require.Equal(t, "clients.crl", c.ClientCRLFile)
 	require.Equal(t, "peers.crl", c.PeerCRLFile)
 }
+
+func TestConfigFile_NullMeansTheDefault(t *testing.T) {
+	for _, content := range []string{
+		"wal-dir: &none null\ndata-dir: *none\n",
+		"wal-dir: w\nwal-dir:\n",
+		"<<: {data-dir: d, log-outputs: [stdout], peer-transport-security: {allowed-cn: [a]}}\ndata-dir: ~\nlog-outputs:\npeer-transport-security: {allowed-cn: null}\n",
+	} {
+		c, _, _, err := fromFile(t, content)
+		require.NoError(t, err, content)
+		require.Empty(t, c.changed(), content)
+	}
+}
+
+func TestConfigFile_ItemsMayBeAliases(t *testing.T) {
+	c, _, _, err := fromFile(t, "name: &n stdout\npre-vote: &yes true\nlog-outputs: [*n]\nfeature-gates: {InitialCorruptCheck: *yes}\n"+
+		"peer-transport-security: {trusted-ca-file: ca.crt, allowed-cn: [*n, null]}\n")
+	require.NoError(t, err)
+	require.Equal(t, "stdout", c.changed()["log-outputs"])
+	require.Equal(t, []string{"stdout", ""}, c.PeerAllow.CommonNames)
+}
+
+func TestConfigFile_ARepeatedSectionIsWarnedOf(t *testing.T) {
+	c, path, warnings, err := fromFile(t, "<<: {socket-options: {reuse-port: true}}\nsocket-options: {reuse-address: true}\n")
+	require.NoError(t, err)
+	require.Equal(t, []string{`section "socket-options" is in ` + path + " twice, in lines 1 and 2; the keys of both count"}, warnings)
+	require.True(t, c.SocketReusePort && c.SocketReuseAddress)
+}
+
+func TestConfigFile_APasswordThatIsReadAsAKeyIsNotPrinted(t *testing.T) {
+	for _, auth := range []string{"{username: u, password:xy7}", "{username: u, password: ab,xy7}"} {
+		_, _, warnings, err := fromFile(t, "discovery-config:\n  client:\n    auth: "+auth+"\n")
+		require.Contains(t, fmt.Sprint(warnings), "line 3")
+		require.NotContains(t, fmt.Sprint(warnings, err), "xy7")
+	}
+}

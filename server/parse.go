@@ -8,6 +8,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"etcd.alt/internal/cert"
 )
 
 // ErrHelp is returned by Parse if the arguments ask for help, which it has printed.
@@ -91,6 +93,10 @@ func newIntake(c *Config) *intake {
 // an empty value. take reports whether the value could be parsed.
 func (in *intake) take(i int, o origin, value string) bool {
 	s := &in.table[i]
+	if cert.IsPEM(value) { // the value may be a private key, so no message has it
+		in.problems = append(in.problems, problem{about: []string{s.id()}, text: o.place + ": " + cert.ErrNotAPath.Error()})
+		return false
+	}
 	set := s.value.Set
 	if f, ok := s.value.(fileValue); ok && o.inFile {
 		set = f.setFromFile
@@ -113,6 +119,14 @@ func (in *intake) take(i int, o origin, value string) bool {
 		in.refuseForeign(s, o.with(value))
 	}
 	return true
+}
+
+// reset returns row i of the table to its default, if it was set.
+func (in *intake) reset(i int) {
+	if s := &in.table[i]; in.config.isGiven(s.id()) {
+		_ = s.value.Set(in.defaults[i]) // cannot fail: the default came from String
+		delete(in.config.given, s.id())
+	}
 }
 
 // refuseForeign warns of a setting that has no effect here, or refuses it.
