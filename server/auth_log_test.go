@@ -2,6 +2,8 @@ package server
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,4 +50,29 @@ func TestAuthLog_NamesUserAndAddress(t *testing.T) {
 		require.NotContains(t, line, wrong)
 		require.NotContains(t, line, root.token)
 	}
+}
+
+func TestAuthLog_HidesAPasswordInAName(t *testing.T) {
+	t.Parallel()
+	core, logs := observer.New(zap.InfoLevel)
+	c := authConfig(t)
+	c.AuditLog = filepath.Join(t.TempDir(), "audit.json")
+	m, err := Start(t.Context(), c, zap.New(core))
+	require.NoError(t, err)
+	defer m.Close()
+	anon := somebody{t, dial(t, m), ""}
+	anon.addUser("system:node", "right")
+	anon.enable()
+	for _, name := range []string{"root:Xy7$k", "system:node"} {
+		_, err := ask[pb.AuthenticateResponse](anon, "Auth/Authenticate", &pb.AuthenticateRequest{Name: name, Password: "wrong"})
+		require.ErrorContains(t, err, "authentication failed")
+	}
+	require.NoError(t, m.Close())
+	refused := logs.FilterMessage("login refused").All()
+	require.Equal(t, "root:...", refused[0].ContextMap()["user-name"])
+	require.Equal(t, "system:node", refused[1].ContextMap()["user-name"])
+	audited, err := os.ReadFile(c.AuditLog)
+	require.NoError(t, err)
+	require.Contains(t, string(audited), `"root:..."`)
+	require.NotContains(t, string(audited), "Xy7")
 }

@@ -240,12 +240,24 @@ func (s *Service) userChangePassword(ctx context.Context, stream *rpc.Stream) er
 	return stream.Send(&etcdserverpb.AuthUserChangePasswordResponse{Header: h})
 }
 
-// receiveOwn receives a request that does not alias the payload, and so may be kept. It refuses
-// strings that are not valid UTF-8, and drops unknown fields, which may be as large as a message.
-func receiveOwn(stream *rpc.Stream, r interface {
+// ownRequest is a request that can be decoded without aliasing its payload.
+type ownRequest interface {
 	proto.Message
 	UnmarshalVT([]byte) error
-}) error {
+}
+
+// receiveOwn is receiveUnaudited, and adds the request to the audit record of the stream.
+func receiveOwn(stream *rpc.Stream, r ownRequest) error {
+	err := receiveUnaudited(stream, r)
+	if err == nil {
+		access.AuditRequest(stream, r)
+	}
+	return err
+}
+
+// receiveUnaudited receives a request that does not alias the payload, and so may be kept. It refuses
+// strings that are not valid UTF-8, and drops unknown fields, which may be as large as a message.
+func receiveUnaudited(stream *rpc.Stream, r ownRequest) error {
 	payload, err := stream.Recv()
 	if err != nil {
 		return err
@@ -257,7 +269,6 @@ func receiveOwn(stream *rpc.Stream, r interface {
 		return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
 	}
 	r.ProtoReflect().SetUnknown(nil)
-	access.AuditRequest(stream, r)
 	return nil
 }
 
@@ -326,10 +337,11 @@ func (s *Service) administerNow(ctx context.Context, who access.Credential, r *e
 // authenticate serves Auth.Authenticate: it returns a token for a password.
 func (s *Service) authenticate(ctx context.Context, stream *rpc.Stream) error {
 	var r etcdserverpb.AuthenticateRequest
-	if err := receiveOwn(stream, &r); err != nil {
+	if err := receiveUnaudited(stream, &r); err != nil {
 		return err
 	}
 	s.shortenLogin(&r)
+	access.AuditRequest(stream, &etcdserverpb.AuthenticateRequest{Name: s.loginName(r.Name)})
 	token, revision, err := s.logIn(ctx, stream, r.Name, r.Password)
 	if err != nil {
 		s.logRefusal(stream, r.Name, err)

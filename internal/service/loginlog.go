@@ -2,6 +2,7 @@ package service
 
 import (
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,9 +53,20 @@ func (l *authLog) warn(logger *zap.Logger, message string, fields ...zap.Field) 
 // wait. It never logs the password.
 func (s *Service) logRefusal(a access.CallInfo, user string, err error) {
 	if errors.Is(err, errs.AuthFailed) || errors.Is(err, errs.NoPasswordUser) || errors.Is(err, password.ErrBusy) {
+		user = s.loginName(user)
 		s.logins.warn(s.c.Logger, "login refused", zap.String("user-name", user[:min(len(user), loggedName)]),
 			zap.String("remote-address", a.Conn().RemoteAddr().String()), zap.Error(err))
 	}
+}
+
+// loginName returns the name of a login for the log and the audit log. If the name is not that of a user, the text after its
+// first colon is hidden: etcdctl sends all of --user name:password as the name if it also has --password.
+func (s *Service) loginName(name string) string {
+	before, _, hasColon := strings.Cut(name, ":")
+	if _, known := s.c.Machine.View().Auth.User(name); known || !hasColon {
+		return name
+	}
+	return before + ":..."
 }
 
 // loggedName bounds the bytes of a user name in a log line. The name of a refused login can
