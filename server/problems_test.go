@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -56,4 +57,20 @@ func TestParse_NamesCommandsBehindFlags(t *testing.T) {
 		require.NotNil(t, c)
 		require.EqualError(t, err, `"`+command+`" is a command, which comes before all flags: etcd `+command+` start`)
 	}
+}
+
+func TestParse_AKeyInsteadOfItsPathIsNotPrinted(t *testing.T) {
+	const key = "-----BEGIN PRIVATE KEY-----\nXy7k\n-----END PRIVATE KEY-----\n"
+	for _, variable := range []string{"ETCD_KEY_FILE=", "ETCD_AUTH_JWT_PRIV_KEY=", "ETCD_AUTH_TOKEN=jwt,sign-method=RS256,priv-key="} {
+		c, warnings, err := Parse(nil, []string{variable + key}, nil)
+		name, _, _ := strings.Cut(variable, "=")
+		require.ErrorContains(t, err, name+": expected the path of a file")
+		require.NotContains(t, fmt.Sprint(c.changed(), warnings, err), "Xy7k")
+	}
+}
+
+func TestParse_TokenOptionsWithoutEffectAreWarnedOf(t *testing.T) {
+	c, _, err := Parse([]string{"--auth-token=simple,ttl=10m"}, nil, nil)
+	require.NoError(t, err)
+	require.Equal(t, []string{"--auth-token=simple,ttl=10m has options without effect: ttl=10m"}, c.advice())
 }

@@ -199,6 +199,9 @@ func (c *Config) advice() []string {
 	if idle := c.idleGates(); len(idle) > 0 {
 		say("feature-gates", "has gates without effect in this version: "+strings.Join(idle, ", "))
 	}
+	if ignored := c.AuthToken.Ignored(); len(ignored) > 0 {
+		say("auth-token", "has options without effect: "+strings.Join(ignored, ", "))
+	}
 	if c.isGiven("listen-peer-urls") && len(c.ListenPeerURLs) == 0 {
 		say("listen-peer-urls", "has no URL: no other member can connect to this one")
 	}

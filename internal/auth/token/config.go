@@ -28,8 +28,10 @@ type Config struct {
 	// EndWatches ends a watch stream when the signing key of its token is removed.
 	EndWatches bool
 
-	text  string
-	older bool // the Config comes from the older flags, in which each option is a flag of its own
+	text string
+	// ignored has the options that have no effect; see Ignored.
+	ignored []string
+	older   bool // the Config comes from the older flags, in which each option is a flag of its own
 }
 
 const (
@@ -49,7 +51,7 @@ func Parse(spec string) (Config, error) {
 	switch kind {
 	case "simple":
 		if more {
-			return Config{}, errors.New("simple tokens have no options")
+			return Config{text: spec, ignored: strings.Split(rest, ",")}, nil
 		}
 		return Config{text: spec}, nil
 	case "jwt":
@@ -63,6 +65,9 @@ func Parse(spec string) (Config, error) {
 		option, rest, more = strings.Cut(rest, ",")
 		name, value, _ := strings.Cut(option, "=")
 		switch {
+		case option == "pub-key=" || option == "priv-key=" || option == "ttl=" || name == "ttl" && isZero(value):
+			c.ignored = append(c.ignored, option)
+			continue
 		case value == "":
 			return Config{}, fmt.Errorf("option %q is not of the form name=value", option)
 		case seen[name] && name != "pub-key" && name != "other-secret":
@@ -73,7 +78,20 @@ func Parse(spec string) (Config, error) {
 			return Config{}, err
 		}
 	}
+	if c.sharesSecret() && c.PrivateKey != "" && len(c.PublicKeys) > 0 {
+		c.PublicKeys, c.ignored = nil, append(c.ignored, "pub-key")
+	}
 	return c, c.check()
+}
+
+// Ignored returns the options that upstream accepts and that have no effect, such as the "ttl=" of a template.
+// The caller must not change the slice.
+func (c *Config) Ignored() []string { return c.ignored }
+
+// isZero reports whether a text is a duration of 0.
+func isZero(text string) bool {
+	d, err := time.ParseDuration(text)
+	return err == nil && d == 0
 }
 
 func (c *Config) set(name, value string) (err error) {

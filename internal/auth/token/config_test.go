@@ -37,15 +37,30 @@ func TestParse(t *testing.T) {
 	require.False(t, older.JWT)
 }
 
+// Upstream starts with these values.
+func TestParse_IgnoresOptionsWithoutEffect(t *testing.T) {
+	for spec, want := range map[string]Config{
+		"simple,ttl=10m": {ignored: []string{"ttl=10m"}},
+		"jwt,sign-method=RS256,pub-key=,priv-key=a,ttl=":   {JWT: true, SignMethod: "RS256", PrivateKey: "a", TTL: defaultTTL, ignored: []string{"pub-key=", "ttl="}},
+		"jwt,sign-method=RS256,pub-key=a,priv-key=,ttl=0s": {JWT: true, SignMethod: "RS256", PublicKeys: []string{"a"}, TTL: defaultTTL, ignored: []string{"priv-key=", "ttl=0s"}},
+		"jwt,sign-method=HS256,pub-key=b,priv-key=a":       {JWT: true, SignMethod: "HS256", PrivateKey: "a", TTL: defaultTTL, ignored: []string{"pub-key"}},
+	} {
+		c, err := Parse(spec)
+		require.NoError(t, err, spec)
+		want.text = spec
+		require.Equal(t, want, c)
+	}
+}
+
 func TestParseRefuses(t *testing.T) {
 	for spec, want := range map[string]string{
 		"":                                 `"" is not a kind of token`,
 		"JWT":                              `"JWT" is not a kind of token: it must be simple or jwt`,
-		"simple,ttl=5m":                    "simple tokens have no options",
 		"jwt":                              "jwt needs a key: pub-key, priv-key or jwks",
 		"jwt,":                             `option "" is not of the form name=value`,
 		"jwt,pub-key":                      `option "pub-key" is not of the form name=value`,
-		"jwt,pub-key=":                     `option "pub-key=" is not of the form name=value`,
+		"jwt,pub-key=":                     "jwt needs a key",
+		"jwt,jwks=a,issuer=":               `option "issuer=" is not of the form name=value`,
 		"jwt,key=a":                        `option "key" is not known`,
 		"jwt,priv-key=a,priv-key=b":        "option priv-key is there twice",
 		"jwt,priv-key=a":                   "sign-method is needed beside",
@@ -55,12 +70,11 @@ func TestParseRefuses(t *testing.T) {
 		"jwt,priv-key=a,jwks=b,sign-method=HS256":                                  "HS256 signs with the secret of priv-key, without pub-key or jwks",
 		"jwt,priv-key=a,sign-method=RS256,other-secret=b":                          "other-secret is for the methods HS256, HS384 and HS512; other keys are in pub-key",
 		"jwt,priv-key=a,sign-method=HS256" + strings.Repeat(",other-secret=a", 16): "there are 16 times other-secret, and 15 at most",
-		"jwt,jwks=a,ttl=0":             `ttl is "0"; it must be a duration of 1s or more, or never`,
-		"jwt,jwks=a,ttl=-5m":           `ttl is "-5m"`,
-		"jwt,jwks=a,ttl=10ms":          `ttl is "10ms"`,
-		"jwt,jwks=a,ttl=long":          `ttl is "long"`,
-		"jwt,jwks=a,check-revision=no": `check-revision is "no"; it must be true or false`,
-		"jwt,jwks=a,end-watches=1":     `end-watches is "1"; it must be true or false`,
+		"jwt,jwks=a,ttl=-5m":                                       `ttl is "-5m"`,
+		"jwt,jwks=a,ttl=10ms":                                      `ttl is "10ms"`,
+		"jwt,jwks=a,ttl=long":                                      `ttl is "long"`,
+		"jwt,jwks=a,check-revision=no":                             `check-revision is "no"; it must be true or false`,
+		"jwt,jwks=a,end-watches=1":                                 `end-watches is "1"; it must be true or false`,
 		"jwt,sign-method=RS256" + strings.Repeat(",pub-key=a", 17): "there are 17 times pub-key, and 16 at most",
 	} {
 		_, err := Parse(spec)
