@@ -16,6 +16,7 @@ import (
 	"etcd.alt/internal/archive"
 	"etcd.alt/internal/datadir"
 	"etcd.alt/internal/member"
+	"etcd.alt/internal/space/free"
 )
 
 // startArchive continues the archive in --archive-dir. It is called before any entry is applied.
@@ -31,7 +32,7 @@ func (m *Member) startArchive() error {
 	}
 	m.archive.Store(archive.Start(archive.Options{
 		FS:        datadir.Private(m.fs),
-		Dir:       filepath.Join(c.ArchiveDir, strconv.FormatUint(data.Identity.MemberID, 16)),
+		Dir:       m.archiveDir(),
 		Retention: c.ArchiveRetention,
 		Settings:  archive.Settings{MaxLearners: int(c.MaxLearners), MinTTL: c.minTTL()},
 		Base:      m.archiveBase,
@@ -42,7 +43,13 @@ func (m *Member) startArchive() error {
 	return nil
 }
 
-// archiveBase returns a snapshot of the state for the archive. It fails if the alarm CORRUPT is raised for this member.
+// archiveDir returns the folder of this member in --archive-dir.
+func (m *Member) archiveDir() string {
+	return filepath.Join(m.config.ArchiveDir, strconv.FormatUint(m.state.Data.Identity.MemberID, 16))
+}
+
+// archiveBase returns a snapshot of the state for the archive. It fails if the alarm CORRUPT is raised for this member, or if
+// the snapshot cannot fit on the disk of the archive, which may also have the data directory.
 // It first waits until the member is ready: an earlier state may lack that alarm, or lie before a gap in the archive.
 func (m *Member) archiveBase() (archive.Snapshot, error) {
 	if err := m.await(context.Background(), m.ready); err != nil {
@@ -52,7 +59,21 @@ func (m *Member) archiveBase() (archive.Snapshot, error) {
 	if slices.Contains(m.state.View().Members.Alarms, self) {
 		return nil, errors.New("the alarm CORRUPT is raised for this member")
 	}
-	return m.state.Backup(context.Background())
+	base, err := m.state.Backup(context.Background())
+	if err != nil {
+		return nil, err
+	}
+	if err := free.Require(m.archiveDir(), base.Bytes()); err != nil {
+		return nil, errors.Join(err, base.Close())
+	}
+	return base, nil
+}
+
+// shedArchive keeps a stalled archive from filling the disk with the raft log.
+func (m *Member) shedArchive() {
+	if a := m.archive.Load(); a != nil {
+		a.Shed(m.space.Trouble() != "")
+	}
 }
 
 // retained returns the index of the last entry that the log may delete. The archive needs the

@@ -74,6 +74,7 @@ func (m *Member) routineLook() {
 		select {
 		case <-t.C:
 			m.look()
+			m.shedArchive()
 			m.space.KeepReserve()
 			if n := m.state.View().OverQuota; n != overQuota {
 				overQuota = n

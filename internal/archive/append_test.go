@@ -64,8 +64,8 @@ func TestFitting_EndsAtItsLimit(t *testing.T) {
 	}
 }
 
-// backlog returns a writer with an open file, and with more than backlogBytes of waiting entries.
-func backlog(t *testing.T) (*history, *disk.FS, *Writer) {
+// busyHistory returns a writer with an open file, and with more than backlogBytes of waiting entries.
+func busyHistory(t *testing.T) (*history, *disk.FS, *Writer) {
 	h, fs := newHistory(t), disk.New()
 	w := NewWriter(h.options(fs), h.log, 1)
 	t.Cleanup(w.Close)
@@ -78,7 +78,7 @@ func backlog(t *testing.T) (*history, *disk.FS, *Writer) {
 }
 
 func TestWrite_PutsABacklogIntoANewFile(t *testing.T) {
-	h, fs, w := backlog(t)
+	h, fs, w := busyHistory(t)
 	var syncs []string
 	fs.Inject(func(op disk.Op, path string) error {
 		if op == disk.OpSync && strings.Contains(path, "entries-") {
@@ -94,7 +94,7 @@ func TestWrite_PutsABacklogIntoANewFile(t *testing.T) {
 }
 
 func TestWrite_ArchivesThePartOfABacklogThatFits(t *testing.T) {
-	h, fs, w := backlog(t)
+	h, fs, w := busyHistory(t)
 	fs.SetCapacity(fs.Used() + backlogBytes/2)
 	for range 2 {
 		require.ErrorIs(t, w.Write(), syscall.ENOSPC)
@@ -108,7 +108,7 @@ func TestWrite_ArchivesThePartOfABacklogThatFits(t *testing.T) {
 
 // The power is cut at each call of the disk while a backlog is written. The member's log keeps no more than it must.
 func TestWrite_PowerCutAtEachStepOfABacklog(t *testing.T) {
-	h, before, _ := backlog(t)
+	h, before, _ := busyHistory(t)
 	last := uint64(len(h.log))
 	for at, whole := 1, false; !whole; at++ {
 		fs, calls := before.CrashImage(disk.KeepAll{}), 0

@@ -62,7 +62,7 @@ const (
 	entryBytes = 200
 )
 
-// Writer writes the archive of a member. It has no goroutines. Take, Installed, Retained and Last may be called at any
+// Writer writes the archive of a member. It has no goroutines. Take, Installed, Retained, Shed and Last may be called at any
 // time. AddBase may run concurrently with Write.
 type Writer struct {
 	o     Options
@@ -78,8 +78,7 @@ type Writer struct {
 		sync.Mutex
 		waiting []record
 		bytes   int
-		// oldest is the index of the first entry that was neither archived nor dropped; 0 means none.
-		oldest uint64
+		backlog backlog
 	}
 
 	// The goroutine that calls Write owns these fields.
@@ -159,11 +158,9 @@ func (w *Writer) wait(entries []*raftpb.Entry, bytes int) {
 	now := w.o.Now()
 	for _, e := range entries {
 		w.mu.waiting = append(w.mu.waiting, record{now, e})
+		w.mu.backlog.add(record{now, e})
 	}
 	w.mu.bytes += bytes
-	if w.mu.oldest == 0 {
-		w.mu.oldest = oldest(w.mu.waiting)
-	}
 }
 
 // Take queues applied entries for Write. It never blocks. If more than maxWaiting bytes would wait,
@@ -173,7 +170,7 @@ func (w *Writer) Take(entries []*raftpb.Entry) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.bytes+bytes > maxWaiting {
-		w.mu.waiting, w.mu.bytes, w.mu.oldest = nil, 0, 0
+		w.mu.waiting, w.mu.bytes, w.mu.backlog = nil, 0, backlog{}
 	}
 	w.wait(entries, bytes)
 }
@@ -189,10 +186,10 @@ func (w *Writer) Last() uint64 { return w.last.Load() }
 func (w *Writer) Retained() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mu.oldest == 0 {
+	if w.mu.backlog.oldest == 0 {
 		return math.MaxUint64
 	}
-	return w.mu.oldest - 1
+	return w.mu.backlog.oldest - 1
 }
 
 // Write appends the waiting entries to the archive, durably. After an error the unwritten entries are queued
@@ -242,7 +239,7 @@ func (w *Writer) appendWaiting() error {
 	if err != nil && w.mu.bytes+bytes <= maxWaiting {
 		w.mu.waiting, w.mu.bytes = append(records, w.mu.waiting...), w.mu.bytes+bytes
 	}
-	w.mu.oldest = oldest(w.mu.waiting)
+	w.mu.backlog = backlogOf(w.mu.waiting)
 	return err
 }
 
