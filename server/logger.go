@@ -43,7 +43,7 @@ func NewLogger(c *Config) (*zap.Logger, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--log-outputs: %w", err)
 		}
-		cores = append(cores, queuedCore(sink, func(out zapcore.WriteSyncer) zapcore.Core { return zapcore.NewCore(encoder.Clone(), out, level) }))
+		cores = append(cores, queuedCore(&wholeLines{WriteSyncer: sink}, func(out zapcore.WriteSyncer) zapcore.Core { return zapcore.NewCore(encoder.Clone(), out, level) }))
 	}
 	// zap syncs after each error of an output. The struct hides Sync, which would wait for a blocked stderr each time.
 	failures := zapcore.AddSync(struct{ io.Writer }{&logQueue{out: os.Stderr, direct: zap.NewNop()}})
@@ -57,6 +57,24 @@ func (c *Config) openOutput(output string) (zapcore.WriteSyncer, error) {
 	}
 	sink, _, err := zap.Open(output)
 	return sink, err
+}
+
+// wholeLines ends a line that a failed write has cut, so that the next line can be parsed. It is not safe for concurrent use.
+type wholeLines struct {
+	zapcore.WriteSyncer
+	cut bool
+}
+
+// Write implements io.Writer.
+func (w *wholeLines) Write(line []byte) (int, error) {
+	if w.cut {
+		if _, err := w.WriteSyncer.Write([]byte("\n")); err != nil {
+			return 0, err
+		}
+	}
+	n, err := w.WriteSyncer.Write(line)
+	w.cut = n > 0 && n < len(line)
+	return n, err
 }
 
 func logEncoder(format string) zapcore.Encoder {

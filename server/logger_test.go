@@ -5,16 +5,19 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"etcd.alt/test/member"
 )
@@ -123,4 +126,30 @@ func TestJournal_GetsLinesWithTheirPriority(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(rest[8:]), &fields))
 	require.Equal(t, "m", fields["name"])
 	require.Equal(t, "a\nb", fields["error"])
+}
+
+// shortFile is a file on a disk with room for a number of bytes.
+type shortFile struct {
+	strings.Builder
+	room int
+}
+
+func (f *shortFile) Write(p []byte) (int, error) {
+	n, _ := f.Builder.Write(p[:min(len(p), f.room)])
+	if f.room -= n; n < len(p) {
+		return n, syscall.ENOSPC
+	}
+	return n, nil
+}
+
+func TestLog_ALineAfterAFullDiskIsWhole(t *testing.T) {
+	file := &shortFile{room: 8}
+	out := &wholeLines{WriteSyncer: zapcore.AddSync(file)}
+	fmt.Fprint(out, "first\n")
+	fmt.Fprint(out, "second\n")
+	fmt.Fprint(out, "third\n")
+	file.room = 100
+	fmt.Fprint(out, "fourth\n")
+	fmt.Fprint(out, "fifth\n")
+	require.Equal(t, "first\nse\nfourth\nfifth\n", file.String())
 }
