@@ -196,10 +196,7 @@ func (m *Member) roomBy(admit func(*space.Watch, int64) bool) func(bytes int64) 
 		if admit(m.space, bytes) {
 			return nil
 		}
-		if trouble := m.space.Trouble(); trouble != "" {
-			return fmt.Errorf("there is no room for files of %d bytes: %s", bytes, trouble)
-		}
-		return fmt.Errorf("there is no room for files of %d bytes", bytes)
+		return fmt.Errorf("there is no room for files of %d bytes: %s", bytes, m.space.Describe())
 	}
 }
 

@@ -138,6 +138,18 @@ func (w *Watch) Trouble() string {
 	return ""
 }
 
+// Describe returns Trouble, or else the free space of the data directory. It may wait for the disk.
+func (w *Watch) Describe() string {
+	if trouble := w.Trouble(); trouble != "" {
+		return trouble
+	}
+	r, ok := w.dataRoom()
+	if !ok {
+		return "the free space of " + r.path + " is unknown"
+	}
+	return fmt.Sprintf("%d bytes are free for %s, and %d must stay free for writes", r.free, r.path, r.plan.Low)
+}
+
 // room is the result of Look for one directory.
 type room struct {
 	path string

@@ -338,3 +338,10 @@ func TestAdmitDefragment_UsesTheSpaceThatEarlierStepsHaveFreed(t *testing.T) {
 	require.True(t, w.AdmitDefragment(20*mib))
 	require.False(t, w.AdmitDefragment(21*mib))
 }
+
+func TestDescribe_NamesTheDirectoryBeforeSpaceIsLow(t *testing.T) {
+	_, w, _ := world(t)
+	w.Look(stored)
+	require.Empty(t, w.Trouble())
+	require.Regexp(t, `^\d+ bytes are free for /data, and \d+ must stay free`, w.Describe())
+}
