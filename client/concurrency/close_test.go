@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd.alt/client"
 	"etcd.alt/client/concurrency"
@@ -121,4 +123,35 @@ func TestSession_ReportsItsEndToCallsWithoutAKey(t *testing.T) {
 	require.ErrorIs(t, concurrency.NewMutex(s, "lock").Lock(within(t)), concurrency.ErrSessionExpired)
 	require.ErrorIs(t, concurrency.NewMutex(s, "lock").TryLock(within(t)), concurrency.ErrSessionExpired)
 	require.ErrorIs(t, concurrency.NewElection(s, "election").Campaign(within(t), "v"), concurrency.ErrCampaignExpired)
+}
+
+// A member fails before or after it has applied the revocation.
+func TestSession_CloseRepeatsTheRevocation(t *testing.T) {
+	h := &hook{also: "LeaseRevoke"}
+	c := h.connect(t, open(t))
+	for _, applied := range []bool{false, true} {
+		s, failed := session(t, c), false
+		h.set(func(_ context.Context, method string, _ any, send func() error) error {
+			if !strings.HasSuffix(method, "LeaseRevoke") || failed {
+				return send()
+			}
+			if failed = true; applied {
+				require.NoError(t, send())
+			}
+			return cut
+		})
+		require.NoError(t, s.Close(within(t)))
+		require.True(t, failed)
+		res, err := c.TimeToLive(within(t), s.Lease())
+		require.NoError(t, err)
+		require.EqualValues(t, -1, res.TTL)
+	}
+}
+
+func TestSession_CloseEndsWithoutAQuorum(t *testing.T) {
+	h := &hook{also: "LeaseRevoke"}
+	s := session(t, h.connect(t, open(t)))
+	h.set(func(context.Context, string, any, func() error) error { return cut })
+	defer h.set(nil)
+	require.Equal(t, codes.Unavailable, status.Code(s.Close(within(t))))
 }

@@ -2,6 +2,7 @@ package concurrency_test
 
 import (
 	"context"
+	"path"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,6 +24,8 @@ import (
 // hook is a network that the test controls. do is called for each request of a lock, and for
 // the requests with which a session looks for lost keys.
 type hook struct {
+	also string // the name of another method for which do is called
+
 	mu sync.Mutex
 	do func(ctx context.Context, method string, req any, send func() error) error
 }
@@ -38,7 +41,7 @@ func (h *hook) intercept(ctx context.Context, method string, req, reply any, cc 
 	do := h.do
 	h.mu.Unlock()
 	send := func() error { return invoke(ctx, method, req, reply, cc, opts...) }
-	if do == nil || !strings.HasPrefix(method, "/etcdserverpb.KV/") && !strings.HasSuffix(method, "LeaseTimeToLive") {
+	if do == nil || !strings.HasPrefix(method, "/etcdserverpb.KV/") && !strings.HasSuffix(method, "LeaseTimeToLive") && path.Base(method) != h.also {
 		return send()
 	}
 	return do(ctx, method, req, send)

@@ -7,6 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
 	"etcd.alt/internal/recipe"
@@ -220,9 +223,29 @@ func (s *Session) Orphan() {
 }
 
 // Close ends the session and revokes its lease, which releases all locks and leaderships. When
-// Close returns, the session has no goroutine.
+// Close returns, the session has no goroutine. If a member or the leader fails meanwhile, Close repeats the revocation,
+// unless the lease came from WithLease.
 func (s *Session) Close(ctx context.Context) error {
 	s.Orphan()
-	_, err := s.client.Revoke(ctx, s.lease)
-	return err
+	if !s.own { // the ID may be granted again, and an abandoned attempt would then revoke that lease
+		_, err := s.client.Revoke(ctx, s.lease)
+		return err
+	}
+	for attempt := 1; ; attempt++ {
+		each := ctx
+		if attempt < closeAttempts { // the last one waits for a member that is only slow
+			each = recipe.WithFailover(ctx)
+		}
+		_, err := s.client.Revoke(each, s.lease)
+		switch {
+		case attempt > 1 && errors.Is(err, errs.LeaseNotFound):
+			return nil // an earlier attempt has revoked the lease
+		case attempt == closeAttempts || status.Code(err) != codes.Unavailable || ctx.Err() != nil:
+			return err
+		}
+		sleep(ctx, retryPause)
+	}
 }
+
+// closeAttempts limits the revocations of Close, so that it ends without a quorum, too.
+const closeAttempts = 4
