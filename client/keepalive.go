@@ -178,12 +178,14 @@ func (k *keeper) routineKeep(c *Client) {
 			if err == nil {
 				continue
 			}
-			c.logger.Warn("failed to log in; leases are not renewed", zap.String("user", c.auth.user), zap.Error(err))
+			k.meanwhile(func() {
+				c.logger.Warn("failed to log in; leases are not renewed", zap.String("user", c.auth.user), zap.Error(err))
+			})
 		case errors.Is(err, errs.PermissionDenied):
 			k.meanwhile(func() { k.expel(c) })
 		}
-		c.logger.Debug("restarting keep-alive stream", zap.Error(err), zap.Duration("pause", pause))
 		k.meanwhile(func() {
+			c.logger.Debug("restarting keep-alive stream", zap.Error(err), zap.Duration("pause", pause))
 			timer := time.NewTimer(pause)
 			defer timer.Stop()
 			select {
@@ -229,19 +231,23 @@ func (k *keeper) probe(ctx context.Context, c *Client, id LeaseID) bool {
 		return false
 	}
 	k.mu.Lock()
-	defer k.mu.Unlock()
-	switch one := k.mu.kept[id]; {
+	one := k.mu.kept[id]
+	switch {
 	case one == nil:
 	case err != nil:
-		c.logger.Warn("stopped keeping lease alive", zap.String("lease", fmt.Sprintf("%016x", id)), zap.Error(err))
 		k.endLocked(id)
 	default:
 		one.deadline = asked.Add(lifeOf(res.TTL))
+	}
+	k.mu.Unlock()
+	if one != nil && err != nil {
+		c.logger.Warn("stopped keeping lease alive", zap.String("lease", fmt.Sprintf("%016x", id)), zap.Error(err))
 	}
 	return true
 }
 
 // meanwhile calls the function do and waits for it to return. During the wait it keeps dropping expired leases.
+// Log lines need it, too: their output may block, and the holder of a lock must still learn of its end.
 func (k *keeper) meanwhile(do func()) {
 	done := make(chan struct{})
 	go func() {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/grpc/codes"
 
 	"etcd.alt/api/etcdserverpb"
@@ -59,4 +61,28 @@ func TestKeepAlive_AProbeExtendsTheDeadline(t *testing.T) {
 		require.True(t, k.probe(t.Context(), c, 1))
 		require.Equal(t, asked.Add(30*time.Second), k.mu.kept[1].deadline)
 	})
+}
+
+// The holder of a lock must learn of its end, although the log cannot be written.
+func TestKeepAlive_EndsALeaseWhileTheLogBlocks(t *testing.T) {
+	for _, code := range []codes.Code{codes.PermissionDenied, codes.Unavailable} {
+		synctest.Test(t, func(t *testing.T) {
+			f := startNear(t, func(*received) error {
+				return answer(code, "etcdserver: permission denied")
+			})
+			drain := make(chan struct{})
+			defer close(drain)
+			level := map[codes.Code]zapcore.Level{codes.PermissionDenied: zap.WarnLevel, codes.Unavailable: zap.DebugLevel}[code]
+			core, _ := observer.New(level)
+			blocks := zap.New(core, zap.Hooks(func(zapcore.Entry) error { <-drain; return nil }))
+			out, err := connectTo(t, Config{Endpoints: []string{f.address}, Logger: blocks}).KeepAlive(t.Context(), 1)
+			require.NoError(t, err)
+			select {
+			case _, open := <-out:
+				require.False(t, open)
+			case <-time.After(2 * firstTTL):
+				t.Fatal("the channel is still open")
+			}
+		})
+	}
 }
