@@ -47,7 +47,9 @@ its status. If the lease of the lock is lost, the command gets SIGTERM.`,
 		}
 		return t.inSession(cmd.Context(), *ttl, errSessionExpired, func(ctx context.Context, s *concurrency.Session) error {
 			m := concurrency.NewMutex(s, args[0])
-			if err := m.Lock(ctx); err != nil {
+			locked := context.AfterFunc(ctx, func() { signal.Stop(signals) }) // a second signal may cut the cleanup short
+			err := m.Lock(ctx)
+			if locked(); err != nil {
 				return err
 			}
 			if len(args) > 1 {
@@ -64,7 +66,7 @@ its status. If the lease of the lock is lost, the command gets SIGTERM.`,
 }
 
 // runLocked runs a command while the lock is held. It returns when the command has ended, even
-// after a signal, because the command needs the lock until then.
+// after a signal, because the command needs the lock until then. The status of the command is returned as a *failure, also if it is 0.
 func (t *tool) runLocked(ctx context.Context, s *concurrency.Session, m *concurrency.Mutex, command []string, signals chan os.Signal) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -87,17 +89,23 @@ func (t *tool) runLocked(ctx context.Context, s *concurrency.Session, m *concurr
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	lost := s.Done() // ctx does not show the loss after a signal has ended it
+	var left orphans
 	for {
 		select {
 		case err := <-ended:
+			if _, killed := killedBy(err); killed { // such as a shell, which leaves its current command running
+				left.end(signals)
+			}
 			return statusOf(err)
 		case got := <-signals:
 			// A terminal sends the signals of its keys to the command directly.
 			if typed := got == os.Interrupt || got == syscall.SIGQUIT; !typed || !t.onTerminal() {
+				left.adopt()
 				_ = cmd.Process.Signal(got) // the command may have ended
 			}
 		case <-lost:
 			lost = nil
+			left.adopt()
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 		}
 	}
@@ -111,12 +119,24 @@ func (t *tool) onTerminal() bool {
 // statusOf converts the result of Cmd.Wait to an error with the exit status that a shell would
 // report.
 func statusOf(err error) error {
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) {
-		return err
+	if by, killed := killedBy(err); killed {
+		return &failure{status: 128 + int(by)}
 	}
-	if w, ok := exit.Sys().(syscall.WaitStatus); ok && w.Signaled() {
-		return &failure{status: 128 + int(w.Signal())}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return &failure{status: exit.ExitCode()}
 	}
-	return &failure{status: exit.ExitCode()}
+	if err == nil { // a failed release must not replace this status: a script would run the command again
+		return &failure{status: 0}
+	}
+	return err
+}
+
+// killedBy reports whether the result of Cmd.Wait means that a signal has ended the command, and returns that signal.
+func killedBy(err error) (syscall.Signal, bool) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		if w, ok := exit.Sys().(syscall.WaitStatus); ok && w.Signaled() {
+			return w.Signal(), true
+		}
+	}
+	return 0, false
 }

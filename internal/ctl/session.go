@@ -3,7 +3,10 @@ package ctl
 import (
 	"context"
 	"errors"
+	"os"
+	"os/signal"
 	"sync"
+	"syscall"
 
 	"go.uber.org/zap"
 
@@ -15,6 +18,10 @@ import (
 // inSession runs do in a session with this TTL in seconds, and closes the session afterwards. If the session
 // expires, inSession cancels the context of do and returns the argument lost as its error.
 func (t *tool) inSession(ctx context.Context, ttl int, lost error, do func(ctx context.Context, s *concurrency.Session) error) error {
+	// A write to a closed pipe must fail, and not end the process with its lock. Unlike with signal.Ignore, a command inherits nothing.
+	broken := make(chan os.Signal, 1)
+	signal.Notify(broken, syscall.SIGPIPE)
+	defer signal.Stop(broken)
 	c, s, err := t.openSession(ctx, ttl)
 	if err != nil {
 		return err
