@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	pb "etcd.alt/api/etcdserverpb"
 )
@@ -137,4 +139,26 @@ func TestWaitingCall_ComparesNothingWithoutPermission(t *testing.T) {
 	require.NoError(t, root.put("later", "secret"))
 	release()
 	require.EqualError(t, write(), permissionDenied)
+}
+
+// The streams are not half-closed, so their clients must get an error that they retry.
+func TestAuthWatch_AStopRepeatsNoRevocation(t *testing.T) {
+	t.Parallel()
+	m := start(t, authConfig(t))
+	anon := somebody{t, dial(t, m), ""}
+	var streams []*watching
+	for range 20 { // a select chooses between the two errors at random
+		w := anon.watch()
+		w.create("k", "")
+		w.next(func(r *pb.WatchResponse) bool { return r.Created })
+		streams = append(streams, w)
+	}
+	anon.enable()
+	for _, w := range streams {
+		w.next(func(r *pb.WatchResponse) bool { return r.Canceled })
+	}
+	require.NoError(t, m.Close())
+	for _, w := range streams {
+		require.Equal(t, codes.Unavailable, status.Code(w.stream.RecvMsg(&pb.WatchResponse{})))
+	}
 }

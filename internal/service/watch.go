@@ -292,6 +292,12 @@ func (ws *watchStream) awaitEnd(ctx context.Context) error {
 	for {
 		select {
 		case why := <-ws.auth.Revoked():
+			// End looks like a half-close to serve. An older revocation must not replace its error, which the client may retry.
+			select {
+			case <-ws.ended:
+				return ws.why
+			default:
+			}
 			if !ws.hub.Living() {
 				return why
 			}
