@@ -34,6 +34,8 @@ type answerLimit struct {
 	turn         *atomic.Uint64 // the turn of the present stream; see turnKey
 	held         time.Duration  // the lowest timeout until heldUntil
 	heldUntil    time.Time
+	skipped      int                // streams in a row that check has ended
+	endCheck     context.CancelFunc // ends the checks of the present stream; may be nil
 }
 
 func newAnswerLimit(least time.Duration) answerLimit {
@@ -81,6 +83,24 @@ func (l *answerLimit) begin(end func()) *time.Timer {
 	return l.timer
 }
 
+// check calls end with errHangs if the member of a new stream fails a health check before its first answer. The caller must
+// then call skip. It does nothing unless the limit is raised: without a quorum all members exceed the limit, and afterwards a member
+// that hangs must not take that long. The last of all members is not checked, because the links may be slow.
+func (l *answerLimit) check(ctx context.Context, p *Proxy, end context.CancelCauseFunc) {
+	if l.limit == l.least || l.skipped >= len(p.endpoints())-1 {
+		return
+	}
+	ctx, l.endCheck = context.WithCancel(ctx)
+	member := l.member
+	p.tasks.Go(func() { p.routineCheck(ctx, member, end) })
+}
+
+// skip must be called when check has ended a stream.
+func (l *answerLimit) skip() {
+	l.skipped++
+	l.avoid()
+}
+
 // wait starts the timer for the next answer.
 func (l *answerLimit) wait() {
 	if l.timer != nil {
@@ -110,7 +130,10 @@ func (l *answerLimit) hold() { l.held, l.heldUntil = l.limit, time.Now().Add(hol
 
 // answered must be called for each answer. If more is set, it restarts the timer for the next answer.
 func (l *answerLimit) answered(more bool) {
-	l.heard = true
+	l.heard, l.skipped = true, 0
+	if l.endCheck != nil {
+		l.endCheck()
+	}
 	l.limit = min(max(l.least, 2*time.Since(l.since)), mostPatience)
 	l.timer.Stop()
 	if more {
@@ -119,7 +142,9 @@ func (l *answerLimit) answered(more bool) {
 }
 
 // exceeded must be called when a stream has ended because of the limit.
-func (l *answerLimit) exceeded() { l.limit, l.avoided = min(2*l.timeout(), mostPatience), l.member }
+func (l *answerLimit) exceeded() {
+	l.limit, l.avoided, l.skipped = min(2*l.timeout(), mostPatience), l.member, 0
+}
 
 // avoid makes open prefer another member than that of the present stream.
 func (l *answerLimit) avoid() { l.avoided = l.member }

@@ -81,6 +81,35 @@ func TestAnswerLimit_HearsASlowMember(t *testing.T) {
 	require.Equal(t, int64(7), renewed.ID)
 }
 
+// After a time without a quorum, the limit is longer than many leases. A slow link must still get its time.
+func TestAnswerLimit_ARaisedLimitChecksAllMembersButOne(t *testing.T) {
+	t.Parallel()
+	p, _ := startProxy(t, fakeMember(t, hangs), func(c *Config) { c.Endpoints = append(c.Endpoints, fakeMember(t, hangs)) })
+	l := newAnswerLimit(renewPatience)
+	// endedByCheck opens a stream, and reports whether a check ends it within the patience.
+	endedByCheck := func(patience time.Duration) bool {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer l.begin(func() {}).Stop()
+		defer cancel(nil)
+		await(ctx, p.conn)
+		_, err := l.open(ctx, p, keepAlivePath)
+		require.NoError(t, err)
+		l.check(ctx, p, cancel)
+		select {
+		case <-ctx.Done():
+			require.ErrorIs(t, context.Cause(ctx), errHangs)
+			return true
+		case <-time.After(patience):
+			return false
+		}
+	}
+	require.False(t, endedByCheck(2*(checkAfter+checkTimeout)), "the limit is not raised")
+	l.exceeded()
+	require.True(t, endedByCheck(time.Minute))
+	l.skip()
+	require.False(t, endedByCheck(2*(checkAfter+checkTimeout)), "the last member")
+}
+
 // A stream to a member without watches stays open.
 func TestAnswerLimit_IsForAnswersOnly(t *testing.T) {
 	t.Parallel()

@@ -103,7 +103,7 @@ func (p *Proxy) routineCheck(ctx context.Context, member string, end context.Can
 			defer time.AfterFunc(checkAfter, func() { p.checks.Delete(member) })
 			return p.isSilent(member)
 		}))
-		if isSilent.(func() bool)() {
+		if isSilent.(func() bool)() && ctx.Err() == nil {
 			end(errHangs)
 			return
 		}

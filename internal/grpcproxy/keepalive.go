@@ -1,12 +1,12 @@
 package grpcproxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/metadata"
@@ -183,9 +183,12 @@ func (r *renewer) routineRenew() {
 		// After a timeout with the initial limit, resend the renewals to another member. After a timeout with a raised
 		// limit, or after any other error, one lease may be the cause, so retry each on a stream of its own.
 		moves := errors.Is(err, errSilent) && r.mu.renewal.limit == renewPatience
-		if errors.Is(err, errSilent) {
+		switch {
+		case errors.Is(err, errSilent):
 			r.mu.renewal.exceeded()
-		} else if isNoLeader(err) {
+		case errors.Is(err, errHangs):
+			r.mu.renewal.skip()
+		case isNoLeader(err):
 			r.mu.renewal.avoid()
 		}
 		for id, t := range r.mu.leases {
@@ -204,19 +207,16 @@ func (r *renewer) routineRenew() {
 
 // renew opens a stream, and answers renewals until it ends.
 func (r *renewer) renew() error {
-	ctx, cancel := context.WithCancel(r.ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(r.ctx)
+	defer cancel(nil)
 	await(ctx, r.p.conn)
 	up, err := r.mu.renewal.open(ctx, r.p, keepAlivePath)
 	if err != nil {
 		return err
 	}
-	var hangs atomic.Bool
 	r.mu.Lock()
-	silent := r.mu.renewal.begin(func() {
-		hangs.Store(true)
-		cancel()
-	})
+	silent := r.mu.renewal.begin(func() { cancel(errSilent) })
+	r.mu.renewal.check(ctx, r.p, cancel)
 	if len(r.mu.leases) > 0 {
 		r.mu.renewal.wait()
 	}
@@ -224,15 +224,12 @@ func (r *renewer) renew() error {
 	defer silent.Stop()
 	var sending sync.WaitGroup
 	defer sending.Wait()
-	defer cancel()
+	defer cancel(nil)
 	sending.Go(func() { r.out.run(ctx, up) })
 	for {
 		var answer raw
 		if err := up.RecvMsg(&answer); err != nil {
-			if hangs.Load() {
-				return errSilent
-			}
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		id := int64(0)
 		fields(answer, func(number protowire.Number, value uint64, _, _ []byte) bool {
@@ -261,16 +258,18 @@ func (r *renewer) alone(ctx context.Context, id int64) (answer raw, err error) {
 	md, _ := metadata.FromOutgoingContext(r.ctx)
 	ctx = metadata.NewOutgoingContext(ctx, md)
 	for l, refused := newAnswerLimit(renewPatience), 0; ; {
-		attempt, cancel := context.WithCancel(ctx) // no deadline: the member would enforce it, slightly before the timer fires
-		silent := l.begin(cancel)
+		attempt, cancel := context.WithCancelCause(ctx) // no deadline: the member would enforce it, slightly before the timer fires
+		silent := l.begin(func() { cancel(errSilent) })
 		l.wait()
-		answer, err = r.renewAt(attempt, id, &l)
+		answer, err = r.renewAt(attempt, cancel, id, &l)
 		silent.Stop()
 		timedOut := attempt.Err() != nil && ctx.Err() == nil
-		cancel()
+		cancel(nil)
 		switch {
 		case err != nil && timedOut && refused > 0:
 			return nil, status.Error(errs.Status(errs.NoLeader))
+		case err != nil && timedOut && errors.Is(context.Cause(attempt), errHangs):
+			l.skip()
 		case err != nil && timedOut:
 			l.exceeded()
 		case isNoLeader(err) && r.p.seeksLeader(refused):
@@ -282,11 +281,12 @@ func (r *renewer) alone(ctx context.Context, id int64) (answer raw, err error) {
 	}
 }
 
-// renewAt renews a lease on a new stream to the next member.
-func (r *renewer) renewAt(ctx context.Context, id int64, l *answerLimit) (answer raw, err error) {
+// renewAt renews a lease on a new stream to the next member. cancel ends ctx.
+func (r *renewer) renewAt(ctx context.Context, cancel context.CancelCauseFunc, id int64, l *answerLimit) (answer raw, err error) {
 	await(ctx, r.p.conn)
 	up, err := l.open(ctx, r.p, keepAlivePath)
 	if err == nil {
+		l.check(ctx, r.p, cancel)
 		if err = up.SendMsg(renewalOf(id)); err == nil || errors.Is(err, io.EOF) {
 			err = up.RecvMsg(&answer)
 		}

@@ -74,6 +74,10 @@ type Proxy struct {
 	closing  sync.Once
 	closeErr error
 
+	// serving ends when Close begins.
+	serving    context.Context
+	endServing context.CancelFunc
+
 	// alone ends when the proxy first has several endpoints.
 	alone    context.Context
 	endAlone context.CancelFunc
@@ -104,6 +108,7 @@ func New(c Config) (*Proxy, error) {
 	}
 	p := &Proxy{config: c, logger: c.Logger, cache: newCache(), counts: newCounts(), retriers: semaphore.NewWeighted(mostAlone)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.serving, p.endServing = context.WithCancel(p.ctx)
 	p.watches, p.renewals = newWatches(p), newRenewals(p)
 	limits := c.Limits
 	limits.MaxMessage = c.MaxSendBytes
@@ -164,7 +169,7 @@ func (p *Proxy) Serve(l net.Listener) error { return p.server.Serve(l) }
 // drainTimeout bounds how long Close waits for calls.
 const drainTimeout = 5 * time.Second
 
-// Close ends the streams, gives other calls drainTimeout to end, and returns when all goroutines of the
+// Close ends watches, renewals and the calls in unbounded, gives other calls drainTimeout to end, and returns when all goroutines of the
 // Proxy have ended. It may be called more than once.
 func (p *Proxy) Close() error {
 	p.closing.Do(func() { p.closeErr = p.close() })
@@ -175,6 +180,7 @@ func (p *Proxy) close() error {
 	p.server.StopAccepting() // a client that reconnects at once must go to another proxy
 	p.watches.end(errs.Stopped)
 	p.renewals.end()
+	p.endServing()
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	err := p.server.Shutdown(ctx)
@@ -224,7 +230,9 @@ func (p *Proxy) methods() []rpc.Method {
 		switch {
 		case one.Inline != nil || one.Stream != nil:
 		case m.ClientStreams || m.ServerStreams:
-			one.Stream = func(ctx context.Context, s *rpc.Stream) error { return p.relayStream(ctx, s, m.ClientStreams) }
+			one.Stream = func(ctx context.Context, s *rpc.Stream) error {
+				return p.untilClose(ctx, m.Path, func(ctx context.Context) error { return p.relayStream(ctx, s, m.ClientStreams) })
+			}
 		default:
 			one.Inline = p.relay
 		}

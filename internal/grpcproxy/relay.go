@@ -188,13 +188,40 @@ func (p *Proxy) ask(c *rpc.Call, finish func(ctx context.Context, answer raw) (r
 	held := int64(c.RetainedBytes()) + decodedBytes(c)
 	c.KeepPayload()
 	from := p.originOfCall(c)
-	p.answerLater(c, held, func() (raw, error) {
-		answer, err := p.invoke(c.Context(), from.metadata, c.Path(), c.Payload())
+	p.answerLater(c, held, func() (answer raw, err error) {
+		err = p.untilClose(c.Context(), c.Path(), func(ctx context.Context) error {
+			answer, err = p.invoke(ctx, from.metadata, c.Path(), c.Payload())
+			return err
+		})
 		if err == nil && finish != nil {
 			return finish(c.Context(), answer)
 		}
 		return answer, err
 	})
+}
+
+// unbounded has the relayed methods that may wait for ever at a healthy member.
+var unbounded = map[string]bool{
+	"/v3lockpb.Lock/Lock":             true,
+	"/v3electionpb.Election/Campaign": true,
+	"/v3electionpb.Election/Observe":  true,
+	"/grpc.health.v1.Health/Watch":    true,
+}
+
+// untilClose returns the result of call. If the method is in unbounded, Close cancels the call, and the error is
+// that of a member that stops.
+func (p *Proxy) untilClose(ctx context.Context, path string, call func(context.Context) error) error {
+	if !unbounded[path] {
+		return call(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(p.serving, cancel)
+	err := call(ctx)
+	if !stop() && err != nil {
+		return status.Error(errs.Status(errs.Stopped))
+	}
+	return err
 }
 
 // answerLater answers a kept call with the result of get, which runs on a new goroutine. Until then, the call counts

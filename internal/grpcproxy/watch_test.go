@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
@@ -248,6 +249,33 @@ func TestClose_EndsStreams(t *testing.T) {
 	require.NoError(t, p.Close())
 	require.Less(t, took(), drainTimeout)
 	require.Equal(t, status.Error(errs.Status(errs.Stopped)).Error(), s.RecvMsg(&etcdserverpb.WatchResponse{}).Error())
+}
+
+func TestClose_EndsCallsThatWaitForEver(t *testing.T) {
+	begun := make(chan struct{}, len(unbounded))
+	r := to(t, fakeMember(t, func(s grpc.ServerStream) error {
+		if path, _ := grpc.MethodFromServerStream(s); unbounded[path] {
+			begun <- struct{}{}
+		}
+		return hangs(s)
+	}))
+	var calls []grpc.ClientStream
+	for path := range unbounded {
+		s, err := r.conn.NewStream(r.ctx, bidi, path)
+		require.NoError(t, err)
+		require.NoError(t, s.SendMsg(&emptypb.Empty{}))
+		require.NoError(t, s.CloseSend())
+		calls = append(calls, s)
+		select {
+		case <-begun:
+		case <-s.Context().Done():
+			t.Fatal(path, "has not reached the member")
+		}
+	}
+	require.NoError(t, r.p.Close())
+	for _, s := range calls {
+		require.EqualError(t, s.RecvMsg(&emptypb.Empty{}), status.Error(errs.Status(errs.Stopped)).Error())
+	}
 }
 
 // Watchers of one key may share a request to the member, which begins with the earliest. If its events were compacted, that
