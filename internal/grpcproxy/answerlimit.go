@@ -96,10 +96,7 @@ func (l *answerLimit) check(ctx context.Context, p *Proxy, end context.CancelCau
 }
 
 // skip must be called when check has ended a stream.
-func (l *answerLimit) skip() {
-	l.skipped++
-	l.avoid()
-}
+func (l *answerLimit) skip() { l.avoided, l.skipped = l.member, l.skipped+1 }
 
 // wait starts the timer for the next answer.
 func (l *answerLimit) wait() {
@@ -146,5 +143,5 @@ func (l *answerLimit) exceeded() {
 	l.limit, l.avoided, l.skipped = min(2*l.timeout(), mostPatience), l.member, 0
 }
 
-// avoid makes open prefer another member than that of the present stream.
-func (l *answerLimit) avoid() { l.avoided = l.member }
+// avoid must be called when the member has refused the stream. It makes open prefer another member.
+func (l *answerLimit) avoid() { l.avoided, l.skipped = l.member, 0 }

@@ -108,6 +108,8 @@ func TestAnswerLimit_ARaisedLimitChecksAllMembersButOne(t *testing.T) {
 	require.True(t, endedByCheck(time.Minute))
 	l.skip()
 	require.False(t, endedByCheck(2*(checkAfter+checkTimeout)), "the last member")
+	l.avoid()
+	require.True(t, endedByCheck(time.Minute), "a member without a leader has answered, so the links are not slow")
 }
 
 // A stream to a member without watches stays open.
