@@ -94,8 +94,8 @@ export class Member {
   }
 
   /** Ends the process. Its data stays, so that run starts it again. */
-  async kill() {
-    this.process.kill('SIGKILL');
+  async kill(signal = 'SIGKILL') {
+    this.process.kill(signal);
     await this.ended;
   }
 

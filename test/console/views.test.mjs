@@ -319,6 +319,7 @@ describe('console', { concurrency: 3 }, () => {
       await page.getByRole('link', { name: '-ff' }).click();
       await button(page, 'Revoke -ff').waitFor();
     });
+    await open(member, 'leases?id=-00000000000000ff', (page) => button(page, 'Revoke -ff').waitFor()); // as etcdctl writes it
     await member.call('lease/revoke', { ID: '-255' });
   });
 
@@ -395,6 +396,56 @@ describe('console', { concurrency: 3 }, () => {
     }
   });
 
+  test('watch: no event is lost over a stop and a new login', async () => {
+    const own = await Member.start();
+    try {
+      await own.call('auth/user/add', { name: 'root', password: 'secret' });
+      await own.call('auth/role/add', { name: 'root' });
+      await own.call('auth/user/grant', { user: 'root', role: 'root' });
+      await own.call('auth/enable');
+      const asRoot = async (path, request) => own.call(path, request, (await own.call('auth/authenticate', { name: 'root', password: 'secret' })).token);
+      const put = (text) => asRoot('kv/put', { key: base64('w'), value: base64(text) });
+      await open(own, 'watch?key=w', async (page) => {
+        const logIn = async () => {
+          await page.getByRole('dialog').getByLabel('User').fill('root');
+          await page.getByRole('textbox', { name: 'Password' }).fill('secret');
+          await page.keyboard.press('Enter');
+          await page.getByRole('dialog').waitFor({ state: 'detached' });
+        };
+        await logIn();
+        await sees(page, 'Changes will appear here.');
+        await put('before');
+        await sees(page, 'Watching w: 1 event');
+        await own.kill('SIGTERM'); // it ends the stream with an error, and the simple token
+        own.run();
+        await own.ready();
+        await put('meanwhile');
+        await logIn();
+        await sees(page, 'Watching w: 2 events');
+        await button(page, 'Stop').click();
+        await sees(page, 'Stopped watching w: 2 events');
+        await asRoot('auth/user/changepw', { name: 'root', password: 'secret' });
+        await button(page, 'Watch').click();
+        await logIn();
+        await sees(page, 'Changes will appear here.');
+
+        // Without an answer, the page must not claim that authentication is off. Later it must notice that it is.
+        await page.route('**/v3/auth/status', (route) => route.fulfill({ status: 503, json: { code: 14, message: 'no leader' } }));
+        await page.goto(`${own.url}/console/#/users`);
+        await page.reload();
+        await sees(page, 'What may a user do?');
+        assert.equal(await page.getByText('Authentication is off').count(), 0);
+        await page.unroute('**/v3/auth/status');
+        await page.getByRole('link', { name: 'Leases' }).click();
+        await asRoot('auth/disable');
+        await page.getByRole('link', { name: 'Users' }).click();
+        await sees(page, 'Authentication is off');
+      }, { expected: /ERR_|status of (400|401|503)/ });
+    } finally {
+      await own.stop();
+    }
+  });
+
   test('with TLS there is no warning, and streams work over HTTP/2', async () => {
     await open({ url: member.secure }, 'watch?prefix=tls/', async (page) => {
       await sees(page, 'Changes will appear here.');
@@ -415,6 +466,9 @@ describe('console', { concurrency: 3 }, () => {
       await page.getByRole('link', { name: 'l/6' }).waitFor();
       await button(page, `Revoke ${BigInt(ID).toString(16)}`).click();
       await sees(page, 'This deletes 7 keys.');
+      await member.put('l/late', '', { lease: ID });
+      await button(page, 'Revoke').click();
+      await sees(page, 'This deletes 8 keys.');
       await button(page, 'Revoke').click();
       await sees(page, 'Revoked.');
       await page.goto(`${member.url}/console/#/leases?id=${BigInt(ID).toString(16)}`);
@@ -469,6 +523,10 @@ describe('console', { concurrency: 3 }, () => {
         await page.getByLabel('Scope').selectOption('prefix');
         await button(page, 'Check').click();
         await sees(page, 'alice may not read all keys with the prefix one.');
+        await page.getByLabel('Scope').selectOption('range');
+        await page.getByLabel('End, not included').fill('app/a');
+        await button(page, 'Check').click();
+        await sees(page, 'The end must come after the key.');
         const token = await page.evaluate(() => JSON.parse(sessionStorage.getItem('etcd-console-session')).token);
         assert.ok(token.length > 10);
         assert.ok(!addresses.some((a) => a.includes(token)));
@@ -495,9 +553,12 @@ describe('console', { concurrency: 3 }, () => {
         await page.unroute('**/v3/kv/range');
         await logIn();
         assert.equal(await value(page).inputValue(), 'draft');
+        await page.route('**/v3/auth/status', (route) => route.abort()); // the page is cleared without the member
         await button(page, 'Log out').click();
-        await page.getByRole('dialog').getByLabel('User').waitFor();
+        await button(page, 'Discard').click();
+        await button(page, 'Log out').waitFor({ state: 'detached' });
         assert.equal(await page.getByRole('treeitem').count(), 0);
+        await page.unroute('**/v3/auth/status');
         await logIn();
         await item(page, 'app/').waitFor();
       }, { expected: /ERR_FAILED|status of (400|401|403)/ });

@@ -18,6 +18,9 @@ export class Failure extends Error {
     super(String(message ?? 'The answer is no JSON.').replace(/^etcdserver: /, ''));
     this.code = code;
   }
+
+  /** Whether a login may help. */
+  get needsLogin() { return this.code === codes.unauthenticated || this.message === 'user name is empty'; }
 }
 
 /** The member does not answer. */
@@ -25,14 +28,14 @@ export class Away extends Error {
   constructor() { super('The member does not answer.'); }
 }
 
-export const codes = { invalid: 3, notFound: 5, denied: 7, outOfRange: 11, unauthenticated: 16 };
+export const codes = { invalid: 3, notFound: 5, denied: 7, outOfRange: 11, unavailable: 14, unauthenticated: 16 };
 
 const stored = 'etcd-console-session';
 
 /** The user who has logged in. The token is in the storage of this tab, and ends with it. */
 export const session = {
-  /** Whether the cluster checks permissions. */
-  enabled: false,
+  /** Whether the cluster checks permissions; undefined until it has answered. */
+  enabled: undefined,
   name: '',
   token: '',
   ...JSON.parse(sessionStorage.getItem(stored) ?? '{}'),
@@ -55,16 +58,20 @@ async function send(path, options, signal) {
   }
 }
 
-const post = (path, body, signal) =>
-  send(path, { method: 'POST', body, headers: { 'Content-Type': 'application/json', ...(session.token && { Authorization: session.token }) } }, signal);
+const post = (path, body, signal, headers) =>
+  send(path, { method: 'POST', body, headers: { 'Content-Type': 'application/json', ...headers, ...(session.token && { Authorization: session.token }) } }, signal);
 
 /** Returns the error of an answer, and asks for a login if that may help. */
 function failure(answer) {
   const error = new Failure(answer ?? {});
-  if (error.code === codes.unauthenticated || error.message === 'user name is empty') {
-    events.dispatchEvent(new Event('login'));
-  }
+  if (error.needsLogin) events.dispatchEvent(new Event('login'));
   return error;
+}
+
+/** Is like failure, for the reason of a canceled watcher. That may be the text of a gRPC error. */
+export function cancellation(reason) {
+  const [, name, message = reason] = /^rpc error: code = (\w+) desc = (.*)/s.exec(reason) ?? [];
+  return failure({ code: name === 'Unauthenticated' ? codes.unauthenticated : undefined, message });
 }
 
 /** Adds the limit of a call to the signal of its view. */
@@ -78,9 +85,12 @@ export async function call(path, request = {}, signal) {
   return answer;
 }
 
-/** Calls a path with any number of requests, and yields each answer. The call ends with the loop of the caller. */
+/**
+ * Calls a path with any number of requests, and yields each answer. The call ends with the loop of the caller.
+ * It fails if the member has no leader, because silence would look like a time without changes.
+ */
 export async function* stream(path, requests, signal) {
-  const response = await post(path, requests.map((r) => JSON.stringify(r)).join('\n'), signal);
+  const response = await post(path, requests.map((r) => JSON.stringify(r)).join('\n'), signal, { 'Grpc-Metadata-Hasleader': 'true' });
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let parts = []; // of the incomplete last line
   try {
@@ -130,14 +140,14 @@ export async function foreignPage(url, path, signal) {
 /** Reports whether an error needs no message in a view: the view has closed, or the banner has it. */
 export const quiet = (error, signal) => signal.aborted || error instanceof Away;
 
-/** Asks whether the cluster checks permissions. A token that is not valid any more is dropped. */
+/** Asks whether the cluster checks permissions. A token that is not valid any more is dropped. Without a quorum, nothing changes. */
 export async function refresh() {
   let response = await post('v3/auth/status', '{}', limited());
   if (response.status === 401) {
     keep(session.name, '');
     response = await post('v3/auth/status', '{}', limited());
   }
-  session.enabled = (await response.json()).enabled === true;
+  if (response.ok) session.enabled = (await response.json()).enabled === true;
 }
 
 export async function login(name, password) {

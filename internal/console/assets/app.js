@@ -26,14 +26,32 @@ const account = document.querySelector('.account');
 const links = Object.entries(views).map(([id, { name }], i) => h('a', { href: address(id), 'aria-keyshortcuts': i + 1 }, name));
 document.querySelector('nav').append(...links);
 
-let open; // {id, hash, controller, view}
+let open; // {id, hash, user, controller, view}
+
+const discard = () => confirm('Discard your changes?', 'The value that you have edited is not saved.', 'Discard');
+
+/** Removes the view, with its draft. */
+function close() {
+  open?.controller.abort();
+  open = undefined;
+  draft.unsaved = false;
+  main.replaceChildren();
+}
+
+/** Logs out. The page is cleared before any request, because the member may not answer. */
+async function leave() {
+  if (draft.unsaved && !(await discard())) return;
+  close();
+  logout();
+  drawAccount();
+}
 
 /** Shows the view of the address. With again the present view begins anew. */
 async function navigate(again = false) {
   if (open && draft.unsaved && location.hash !== open.hash) {
     const wanted = location.hash;
     history.replaceState(null, '', open.hash);
-    if (!(await confirm('Discard your changes?', 'The value that you have edited is not saved.', 'Discard'))) return;
+    if (!(await discard())) return;
     draft.unsaved = false;
     location.hash = wanted;
     return;
@@ -45,7 +63,7 @@ async function navigate(again = false) {
     const controller = new AbortController();
     main.replaceChildren();
     main.className = id;
-    open = { id, controller, view: views[id].mount(main, controller.signal) };
+    open = { id, user: session.name, controller, view: views[id].mount(main, controller.signal) };
     document.title = `${views[id].name} – etcd console`;
     Object.keys(views).forEach((other, i) => (other === id ? links[i].setAttribute('aria-current', 'page') : links[i].removeAttribute('aria-current')));
   }
@@ -60,7 +78,7 @@ function drawAccount() {
   account.replaceChildren(...[
     !secure && h('span', { class: 'badge warn', title: warning, tabindex: '0', 'aria-label': `No TLS. ${warning}` }, 'No TLS'),
     session.token && h('span', { class: 'user' }, session.name),
-    session.token && h('button', { type: 'button', onclick: logout }, 'Log out'),
+    session.token && h('button', { type: 'button', onclick: leave }, 'Log out'),
     h('button', { type: 'button', class: 'help', 'aria-label': 'Keyboard shortcuts', 'aria-keyshortcuts': '?', onclick: help }, '?'),
   ].filter(Boolean));
 }
@@ -147,15 +165,11 @@ async function begin(resumed = false) {
     return;
   }
   drawAccount();
+  const stays = draft.unsaved || (open?.view?.resumes && open.user === session.name);
   if (session.enabled && !session.token) {
-    if (!(resumed && draft.unsaved)) { // a token that expires during an outage does not discard a draft
-      open?.controller.abort();
-      open = undefined;
-      draft.unsaved = false;
-      main.replaceChildren();
-    }
+    if (!(resumed && stays)) close(); // a token that ends during an outage discards neither a draft nor events
     askLogin();
-  } else if (!draft.unsaved && !(resumed && open?.view?.resumes)) navigate(true);
+  } else if (!stays) navigate(true);
 }
 
 events.addEventListener('away', away);

@@ -1,4 +1,4 @@
-import { call, codes, quiet, session } from './api.js';
+import { call, codes, quiet, refresh, session } from './api.js';
 import { plural, prefixEnd, prefixRange, read, show } from './bytes.js';
 import { Detail } from './detail.js';
 import { empty, h, notice } from './dom.js';
@@ -9,6 +9,7 @@ import { Tree } from './tree.js';
 
 /** Returns what the top of the tree has: all keys, or the ranges that the user may read. */
 async function top(signal) {
+  await refresh();
   if (!session.enabled) return Level.below('');
   const { root, permissions } = await rightsOf(session.name, signal);
   const ranges = merge(permissions.filter((p) => p.reads));

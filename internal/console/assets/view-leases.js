@@ -8,6 +8,12 @@ const fewKeys = 5;
 
 const hex = (id) => BigInt(id).toString(16);
 
+/** Returns the ID that hex or etcdctl has written, or undefined if the text is no ID. */
+function fromHex(text) {
+  const [, minus, digits] = /^(-?)([0-9a-f]{1,16})$/i.exec(text) ?? [];
+  return digits && String(BigInt.asIntN(64, BigInt(`0x${digits}`) * (minus ? -1n : 1n)));
+}
+
 /** Returns seconds as text: 1 d 2 h, 3 min 4 s. */
 function duration(seconds) {
   const s = Math.max(0, Math.round(seconds));
@@ -24,6 +30,24 @@ async function readLease(id, signal) {
     return ask(false).then((a) => ({ ...a, hidden: true }));
   });
   return { id, ttl: Number(answer.TTL ?? 0), granted: Number(answer.grantedTTL ?? 0), keys: answer.hidden ? null : (answer.keys ?? []).map(fromBase64), read: Date.now() };
+}
+
+/** Returns the IDs of all leases, or only that of the address. One lease needs no permission for the keys of others. */
+async function listLeases(only, signal) {
+  if (only) return [fromHex(only)].filter(Boolean);
+  const { leases = [] } = await call('v3/lease/leases', {}, signal);
+  return leases.map((l) => l.ID);
+}
+
+/** Asks whether to revoke a lease. If it gains keys while the dialog is open, the question is repeated. */
+async function confirmRevocation(lease, signal) {
+  for (;;) {
+    const effect = lease.keys === null ? 'This deletes its keys.' : `This deletes ${plural(lease.keys.length, 'key')}.`;
+    if (!(await confirm('Revoke this lease?', `Lease ${hex(lease.id)}. ${effect}`, 'Revoke'))) return false;
+    const announced = lease.keys && new Set(lease.keys);
+    lease = await readLease(lease.id, signal);
+    if (!announced || (lease.keys && announced.isSupersetOf(new Set(lease.keys)))) return true;
+  }
 }
 
 export function mount(root, signal) {
@@ -46,16 +70,21 @@ export function mount(root, signal) {
   };
 
   const revoke = async (lease) => {
-    if (!(await confirm('Revoke this lease?', lease.keys?.length ? `This deletes ${plural(lease.keys.length, 'key')}.` : `Lease ${hex(lease.id)}`, 'Revoke'))) return;
-    await call('v3/lease/revoke', { ID: lease.id }).then(() => { toast('Revoked.'); draw(); }, (error) => toast(error.message));
+    try {
+      if (!(await confirmRevocation(lease, signal))) return;
+      await call('v3/lease/revoke', { ID: lease.id });
+      toast('Revoked.');
+      draw();
+    } catch (error) {
+      toast(error.message);
+    }
   };
 
   let turn = 0;
   const draw = async () => {
     const mine = ++turn;
     try {
-      const { leases = [] } = await call('v3/lease/leases', {}, signal);
-      const ids = leases.map((l) => l.ID).filter((id) => !only || hex(id) === only);
+      const ids = await listLeases(only, signal);
       const read = (await Promise.all(ids.slice(0, most).map((id) => readLease(id, signal)))).filter((l) => l.ttl >= 0);
       if (mine !== turn) return;
       say(status, only ? h('p', {}, `Lease ${only} only. `, h('a', { href: address('leases') }, 'Show all leases')) : ids.length > 0 && h('p', { class: 'quiet' }, plural(ids.length, 'lease')));

@@ -1,5 +1,5 @@
-import { call, codes, quiet, session } from './api.js';
-import { prefixEnd, read, show } from './bytes.js';
+import { call, codes, quiet, refresh, session } from './api.js';
+import { fromText, prefixEnd, read, show } from './bytes.js';
 import { empty, h, notice, table } from './dom.js';
 import { covers, interval, permissionsOf, rightsOf, touching } from './rights.js';
 
@@ -11,10 +11,13 @@ function rangeText({ key, rangeEnd }) {
   return ['keys from ', h('code', {}, show(key)), ' to before ', h('code', {}, show(rangeEnd))];
 }
 
+/** Returns the name of a user or role with its invisible characters as escapes. */
+const named = (name) => show(fromText(name));
+
 const verbs = (p) => (p.reads && p.writes ? 'read and write' : p.reads ? 'read' : 'write');
 
 function rolesOf(permissions) {
-  const names = [...new Set(permissions.map((p) => p.role))];
+  const names = [...new Set(permissions.map((p) => named(p.role)))];
   return `the role${names.length > 1 ? 's' : ''} ${names.join(', ')}`;
 }
 
@@ -24,7 +27,7 @@ function verdict(user, rights, verb, wanted, what) {
   const allowed = rights.root || covers(able, wanted);
   const part = touching(able, wanted);
   const name = verb === 'reads' ? 'read' : 'write';
-  return h('li', { class: allowed ? 'yes' : 'no' }, h('strong', {}, allowed ? 'Yes: ' : 'No: '), `${user} ${allowed ? 'may' : 'may not'} ${name} ${what}.`,
+  return h('li', { class: allowed ? 'yes' : 'no' }, h('strong', {}, allowed ? 'Yes: ' : 'No: '), `${named(user)} ${allowed ? 'may' : 'may not'} ${name} ${what}.`,
     h('span', { class: 'quiet' }, rights.root ? ' By the role root.'
       : allowed ? ` By ${rolesOf(part)}.`
         : part.length ? ` Only a part of it, by ${rolesOf(part)}.` : ''));
@@ -32,7 +35,7 @@ function verdict(user, rights, verb, wanted, what) {
 
 function question(users) {
   const answer = h('ul', { class: 'verdicts' });
-  const user = h('select', { id: 'who' }, users.map((name) => h('option', { value: name }, name)));
+  const user = h('select', { id: 'who' }, users.map((name) => h('option', { value: name }, named(name))));
   const key = h('input', { id: 'search', required: true, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', placeholder: 'app/a', 'aria-keyshortcuts': '/' });
   const scope = h('select', {}, h('option', { value: 'key' }, 'this key'), h('option', { value: 'prefix' }, 'all keys with this prefix'), h('option', { value: 'range' }, 'the keys up to …'));
   const end = h('input', { autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' });
@@ -44,6 +47,7 @@ function question(users) {
       try {
         const start = read(key.value);
         const until = { key: '', prefix: prefixEnd(start), range: read(end.value) || '\0' }[scope.value];
+        if (until > '\0' && until <= start) throw new Error('The end must come after the key.');
         const what = { key: show(start), prefix: `all keys with the prefix ${show(start)}`, range: `all keys from ${show(start)} to ${end.value ? `before ${end.value}` : 'the last'}` }[scope.value];
         const name = user.value; // another user may be selected during the request
         const rights = await rightsOf(name);
@@ -77,19 +81,20 @@ export function mount(root, signal) {
   root.append(h('h1', {}, 'Users and roles'), body);
   (async () => {
     try {
+      await refresh();
       const { users, roles, limited } = await names(signal);
       const granted = new Map(await Promise.all(users.slice(0, most).map(async (name) => [name, (await call('v3/auth/user/get', { name }, signal)).roles ?? []])));
       const permissions = new Map(await Promise.all(roles.slice(0, most).map(async (role) => [role, role === 'root' ? null : await permissionsOf(role, signal)])));
       body.replaceChildren(...[
-        !session.enabled && notice('warn', 'Authentication is off: everyone who reaches this member may do everything, whatever the table says.'),
+        session.enabled === false && notice('warn', 'Authentication is off: everyone who reaches this member may do everything, whatever the table says.'),
         limited && notice('info', 'You see yourself and your roles. The role root sees all.'),
         users.length > 0 && question(users),
         h('section', { class: 'panel' }, h('h2', {}, 'Users', part(users)), users.length === 0 ? empty('There are no users.', h('code', {}, 'etcdctl user add root'), ' adds the first one.')
-          : table('Users', ['User', 'Roles'], [...granted.keys()].map((name) => [name, granted.get(name).length ? h('span', { class: 'row' }, granted.get(name).map((r) => h('span', { class: 'badge' }, r))) : h('span', { class: 'quiet' }, 'none')]))),
+          : table('Users', ['User', 'Roles'], [...granted.keys()].map((name) => [named(name), granted.get(name).length ? h('span', { class: 'row' }, granted.get(name).map((r) => h('span', { class: 'badge' }, named(r)))) : h('span', { class: 'quiet' }, 'none')]))),
         h('section', { class: 'panel' }, h('h2', {}, 'Roles', part(roles)), roles.length === 0 ? empty('There are no roles.')
           : table('Roles', ['Role', 'Permissions'], [...permissions.keys()].map((role) => {
             const all = permissions.get(role);
-            return [role, all === null ? 'everything' : all.length === 0 ? h('span', { class: 'quiet' }, 'none') : h('ul', { class: 'plain' }, all.map((p) => h('li', {}, `${verbs(p)} `, rangeText(p))))];
+            return [named(role), all === null ? 'everything' : all.length === 0 ? h('span', { class: 'quiet' }, 'none') : h('ul', { class: 'plain' }, all.map((p) => h('li', {}, `${verbs(p)} `, rangeText(p))))];
           }))),
       ].filter(Boolean));
     } catch (error) {

@@ -1,6 +1,6 @@
-import { Away, stream } from './api.js';
+import { Away, cancellation, codes, stream } from './api.js';
 import { fromBase64, plural, prefixRange, range, read, show, toText } from './bytes.js';
-import { empty, h, notice } from './dom.js';
+import { empty, h, notice, say } from './dom.js';
 import { address, go } from './router.js';
 
 /** Events that stay in the list, and characters that are shown of a value. */
@@ -38,8 +38,10 @@ export function mount(root, signal) {
   root.append(h('h1', {}, 'Watch'),
     h('form', { class: 'fields', onsubmit: (e) => {
       e.preventDefault();
-      if (running) stop();
-      else {
+      if (running) {
+        stop();
+        status.querySelector('.empty, .warn')?.remove();
+      } else {
         const next = { [whole.value]: read(name.value) };
         if (address('watch', next) === location.hash) start(next);
         else go('watch', next);
@@ -72,13 +74,13 @@ export function mount(root, signal) {
     let waiting = [];
     let lost = []; // the notice of compacted events, which stays as long as the list
     const draw = () => {
-      if (waiting.length === 0) return;
+      if (waiting.length === 0 && !(ends.aborted && total > 0)) return;
       total += waiting.length;
       list.prepend(...waiting.slice(-most).reverse().map(row));
       while (list.children.length > most) list.lastElementChild.remove();
       waiting = [];
-      status.replaceChildren(...lost);
-      counter.textContent = `Watching ${told}: ${plural(total, 'event')}${total > most ? `, the last ${most} are shown` : ''}`;
+      status.querySelector('.empty')?.remove();
+      counter.textContent = `${ends.aborted ? 'Stopped watching' : 'Watching'} ${told}: ${plural(total, 'event')}${total > most ? `, the last ${most} are shown` : ''}`;
     };
     const timer = setInterval(draw, redraw);
     ends.addEventListener('abort', () => { clearInterval(timer); draw(); });
@@ -88,14 +90,14 @@ export function mount(root, signal) {
         const create = { ...(key !== undefined ? range(key) : prefixRange(prefix)), start_revision: String(next) };
         for await (const r of stream('v3/watch', [{ create_request: create }], ends)) {
           if (r.canceled) {
-            if (!Number(r.compact_revision)) throw new Error(r.cancel_reason || 'The member has ended the watch.');
+            if (!Number(r.compact_revision)) throw cancellation(r.cancel_reason || 'The member has ended the watch.');
             next = Number(r.compact_revision);
             lost = [notice('info', `Events before revision ${next} are lost: they were compacted.`)];
             status.replaceChildren(...lost);
             break;
           }
           if (r.created) next ||= Number(r.header.revision) + 1;
-          if (r.created && total === 0) status.replaceChildren(...lost, empty(`Watching ${told}.`, 'Changes will appear here.'));
+          if (r.created) status.replaceChildren(...lost, ...(total > 0 ? [] : [empty(`Watching ${told}.`, 'Changes will appear here.')]));
           const time = new Date().toLocaleTimeString();
           for (const event of r.events ?? []) {
             waiting.push({ time, ...event });
@@ -105,7 +107,9 @@ export function mount(root, signal) {
         }
       } catch (error) {
         if (ends.aborted) return;
-        if (!(error instanceof Away)) {
+        if (error.code === codes.unavailable || error.needsLogin) {
+          say(status, notice('warn', `The watch waits: ${error.message}.`));
+        } else if (!(error instanceof Away)) {
           status.replaceChildren(notice('bad', /permission denied/.test(error.message) ? 'You may not read all of these keys.' : error.message));
           stop();
           return;
@@ -116,7 +120,7 @@ export function mount(root, signal) {
   }
 
   return {
-    resumes: true, // after a lost connection
+    resumes: true, // after a lost connection or a new login
     update(parameters) {
       const { key, prefix } = parameters;
       name.value = show(key ?? prefix ?? '');
