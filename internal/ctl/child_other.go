@@ -14,7 +14,10 @@ func passedSignals() []os.Signal { return []os.Signal{syscall.SIGHUP, syscall.SI
 func endWithParent() *syscall.SysProcAttr { return nil }
 
 // orphans does nothing. On this system, the processes that a killed command leaves behind cannot be found.
-type orphans struct{}
+type orphans struct{ exited chan os.Signal }
 
-func (*orphans) adopt()               {}
+func adoptOrphans() *orphans { return &orphans{} }
+
+func (*orphans) close()               {}
+func (*orphans) reap(int)             {}
 func (*orphans) end(<-chan os.Signal) {}

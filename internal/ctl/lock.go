@@ -83,29 +83,32 @@ func (t *tool) runLocked(ctx context.Context, s *concurrency.Session, m *concurr
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = endWithParent()
+	left := adoptOrphans()
+	defer left.close()
 	if err := cmd.Start(); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	lost := s.Done() // ctx does not show the loss after a signal has ended it
-	var left orphans
-	for {
+	for stopping := false; ; {
 		select {
 		case err := <-ended:
-			if _, killed := killedBy(err); killed { // such as a shell, which leaves its current command running
+			if _, killed := killedBy(err); killed || stopping { // a shell leaves its current command running
 				left.end(signals)
 			}
 			return statusOf(err)
+		case <-left.exited:
+			left.reap(cmd.Process.Pid)
 		case got := <-signals:
 			// A terminal sends the signals of its keys to the command directly.
-			if typed := got == os.Interrupt || got == syscall.SIGQUIT; !typed || !t.onTerminal() {
-				left.adopt()
+			typed := got == os.Interrupt || got == syscall.SIGQUIT
+			if !typed || !t.onTerminal() {
 				_ = cmd.Process.Signal(got) // the command may have ended
 			}
+			stopping = stopping || typed || got == syscall.SIGTERM
 		case <-lost:
-			lost = nil
-			left.adopt()
+			lost, stopping = nil, true
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 		}
 	}

@@ -3,6 +3,7 @@ package ctl
 import (
 	"bytes"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -15,27 +16,49 @@ import (
 // orphanPoll is the time between two searches for orphans.
 const orphanPoll = 50 * time.Millisecond
 
-// orphans are the processes that the command of a lock leaves behind when a signal kills it. They still need the lock.
+// orphans are the processes that the command of a lock leaves behind. If a signal ends the command, they still need the lock.
 // A process group would find them, too, but would take the command away from its terminal, and from signals to the group of etcdctl.
 type orphans struct {
-	adopted bool
-	others  []int // the children that this process had before, which includes those of a shell that has become etcdctl
+	exited chan os.Signal // gets SIGCHLD; nil if orphans cannot be found
+	others []int          // earlier children, such as those of a shell that has become etcdctl
 }
 
-// adopt makes this process the parent of later orphans. It is called before the command gets a signal. Daemons that the command
-// has started earlier are not affected.
-func (o *orphans) adopt() {
-	if !o.adopted {
-		o.others = children()
-		o.adopted = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == nil
+// adoptOrphans makes this process the parent of the orphans of later commands. The caller must call reap for each signal
+// on exited, and then close.
+func adoptOrphans() *orphans {
+	self, _ := os.Readlink("/proc/self") // /proc may be missing, or have the IDs of another namespace
+	if self != strconv.Itoa(os.Getpid()) || unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != nil {
+		return &orphans{}
+	}
+	o := &orphans{exited: make(chan os.Signal, 1), others: children()}
+	signal.Notify(o.exited, syscall.SIGCHLD)
+	return o
+}
+
+func (o *orphans) close() {
+	signal.Stop(o.exited)
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) // after an error there was nothing to undo
+}
+
+// reap removes the orphans that have ended, as init would. It leaves the command to its Wait.
+func (o *orphans) reap(command int) {
+	for _, pid := range children() {
+		if pid != command {
+			reaped(pid)
+		}
 	}
 }
 
-// end sends SIGTERM to each orphan, passes further signals on to them, and blocks until all have ended.
+// end sends SIGTERM to each orphan, passes further signals on to them, and blocks until all have ended. It spares
+// daemons, which have a session of their own.
 func (o *orphans) end(signals <-chan os.Signal) {
 	told := map[int]bool{}
-	for o.adopted {
-		running := slices.DeleteFunc(children(), func(pid int) bool { return slices.Contains(o.others, pid) })
+	session, _ := unix.Getsid(0) // it cannot fail for the caller
+	for o.exited != nil {
+		running := slices.DeleteFunc(children(), func(pid int) bool {
+			its, _ := unix.Getsid(pid) // a child exists until it is reaped
+			return its != session || slices.Contains(o.others, pid)
+		})
 		if len(running) == 0 {
 			return
 		}
@@ -47,8 +70,8 @@ func (o *orphans) end(signals <-chan os.Signal) {
 		}
 		for _, pid := range running {
 			// The ID of a child is not reused until it is reaped, so no signal can reach another process.
-			switch reaped, _ := unix.Wait4(pid, nil, unix.WNOHANG, nil); {
-			case reaped == pid:
+			switch {
+			case reaped(pid):
 				delete(told, pid)
 			case told[pid]:
 				_ = unix.Kill(pid, further)
@@ -60,12 +83,15 @@ func (o *orphans) end(signals <-chan os.Signal) {
 	}
 }
 
-// children returns the IDs of the children of this process. Without /proc there are none.
+// reaped reports whether a child has ended, and removes it in that case.
+func reaped(pid int) bool {
+	got, _ := unix.Wait4(pid, nil, unix.WNOHANG, nil)
+	return got == pid
+}
+
+// children returns the IDs of the children of this process.
 func children() (pids []int) {
 	self := strconv.Itoa(os.Getpid())
-	if seen, _ := os.Readlink("/proc/self"); seen != self { // /proc may have the IDs of another namespace
-		return nil
-	}
 	paths, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
 	for _, path := range paths {
 		stat, _ := os.ReadFile(path) // the process may have ended
