@@ -32,7 +32,7 @@ func parseCompare(line string) (client.Cmp, error) {
 	if !ok {
 		return none, malformed
 	}
-	op, rest, ok := operator(strings.TrimSpace(rest))
+	op, rest, ok := operator(strings.TrimLeftFunc(rest, unicode.IsSpace))
 	if !ok {
 		return none, malformed
 	}
@@ -67,7 +67,7 @@ func parseCompare(line string) (client.Cmp, error) {
 // end of s if that delimiter is "". It must not be empty, contain white space, or begin with "=", which is the rest of a
 // mistaken "==".
 func operand(s, end string) (value, rest string, ok bool) {
-	s = strings.TrimSpace(s)
+	s = strings.Trim(s, blanks)
 	switch first := s[:min(len(s), 1)]; first {
 	case `"`:
 		value, rest, ok = cutQuoted(s)
@@ -85,7 +85,7 @@ func operand(s, end string) (value, rest string, ok bool) {
 	if n < 0 {
 		return "", "", false
 	}
-	value = strings.TrimSpace(s[:n])
+	value = strings.Trim(s[:n], blanks)
 	return value, s[n:], value != "" && !strings.ContainsFunc(value, unicode.IsSpace)
 }
 

@@ -131,6 +131,14 @@ func TestTxn_WarnsOfIgnoredArguments(t *testing.T) {
 	require.Equal(t, putIgnores+"\n", bad.String())
 }
 
+// An operation would have this space in its key or value.
+func TestTxn_AWideSpaceInAComparisonNeedsQuotes(t *testing.T) {
+	for _, line := range []string{"value(k) = v\u3000", "value(k\u00a0) = v", "value(\u00a0k) = v"} {
+		_, err := parseCompare(line)
+		require.ErrorContains(t, err, "malformed comparison", line)
+	}
+}
+
 func TestTxn_AWideSpaceEndsNoKey(t *testing.T) {
 	var lines []string
 	run := &tool{stdin: bufio.NewReader(strings.NewReader("\u00a0 del a\u3000 \r\n\u00a0\nnext\n"))}
