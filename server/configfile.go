@@ -33,14 +33,14 @@ type configFile struct {
 	rows map[string]int  // rows of the table by their keys
 	has  map[string]bool // the paths of the sections that contain these keys
 	seen map[string]int  // the lines of the keys that were read
-	// sections has the line of each section that was read. Unlike seen, it includes merged mappings.
-	sections map[string]int
+	// sections has the key of each section that was read. Unlike seen, it includes merged mappings.
+	sections map[string]*yaml.Node
 	keys     int
 }
 
 // readFile applies the settings of a configuration file.
 func (in *intake) readFile(path string) {
-	f := &configFile{intake: in, path: path, rows: map[string]int{}, has: map[string]bool{}, seen: map[string]int{}, sections: map[string]int{}}
+	f := &configFile{intake: in, path: path, rows: map[string]int{}, has: map[string]bool{}, seen: map[string]int{}, sections: map[string]*yaml.Node{}}
 	for i, s := range in.table {
 		key := s.key()
 		if key == "" {
@@ -143,7 +143,7 @@ func (f *configFile) merge(prefix string, value *yaml.Node) error {
 // key reads one key, which is a setting, a section or unknown.
 func (f *configFile) key(path string, key, value *yaml.Node) error {
 	if f.has[path] {
-		f.noteSection(path, key.Line)
+		f.noteSection(path, key)
 		return f.section(path+".", value)
 	}
 	row, ok := f.rows[path]
@@ -162,14 +162,13 @@ func (f *configFile) key(path string, key, value *yaml.Node) error {
 	if isOnlyAnchorOrTag(value) { // its name may be a password
 		f.warnings = append(f.warnings, o.place+" has no value: text that begins with & or ! needs quotes")
 	}
+	f.reset(row) // an earlier value does not count
 	value = resolved(value)
 	text, err := f.text(row, value)
 	switch {
 	case err != nil:
 		f.problems = append(f.problems, problem{about: []string{f.table[row].id()}, text: o.place + ": " + err.Error()})
-	case isNull(value):
-		f.reset(row)
-	case f.take(row, o, text):
+	case !isNull(value) && f.take(row, o, text):
 		f.checkUnit(row, o, text)
 		f.keepItems(row, value)
 	}
@@ -178,11 +177,11 @@ func (f *configFile) key(path string, key, value *yaml.Node) error {
 
 // noteSection warns of a section that is given twice. Upstream reads only one of the two. Both count here,
 // so that no TLS setting is turned off unnoticed.
-func (f *configFile) noteSection(path string, line int) {
-	if before := f.sections[path]; before > 0 && before != line {
-		f.warnings = append(f.warnings, fmt.Sprintf("section %q is in %s twice, in lines %d and %d; the keys of both count", path, f.path, before, line))
+func (f *configFile) noteSection(path string, key *yaml.Node) {
+	if before := f.sections[path]; before != nil && before != key {
+		f.warnings = append(f.warnings, fmt.Sprintf("section %q is in %s twice, in lines %d and %d; the keys of both count", path, f.path, before.Line, key.Line))
 	}
-	f.sections[path] = line
+	f.sections[path] = key
 }
 
 // keepItems makes each item of a YAML list of common names one name, even if it has a comma, as in "Example, Inc.".

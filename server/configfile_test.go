@@ -173,9 +173,9 @@ func TestConfigFile_ItemsMayBeAliases(t *testing.T) {
 }
 
 func TestConfigFile_ARepeatedSectionIsWarnedOf(t *testing.T) {
-	c, path, warnings, err := fromFile(t, "<<: {socket-options: {reuse-port: true}}\nsocket-options: {reuse-address: true}\n")
+	c, path, warnings, err := fromFile(t, "{<<: {socket-options: {reuse-port: true}}, socket-options: {reuse-address: true}}\n")
 	require.NoError(t, err)
-	require.Equal(t, []string{`section "socket-options" is in ` + path + " twice, in lines 1 and 2; the keys of both count"}, warnings)
+	require.Equal(t, []string{`section "socket-options" is in ` + path + " twice, in lines 1 and 1; the keys of both count"}, warnings)
 	require.True(t, c.SocketReusePort && c.SocketReuseAddress)
 }
 
@@ -185,4 +185,10 @@ func TestConfigFile_APasswordThatIsReadAsAKeyIsNotPrinted(t *testing.T) {
 		require.Contains(t, fmt.Sprint(warnings), "line 3")
 		require.NotContains(t, fmt.Sprint(warnings, err), "xy7")
 	}
+}
+
+func TestConfigFile_TheLastFeatureGatesCount(t *testing.T) {
+	c, _, _, err := fromFile(t, "feature-gates: InitialCorruptCheck=true\nfeature-gates: CompactHashCheck=true\n")
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"feature-gates": "CompactHashCheck=true"}, c.changed())
 }
