@@ -9,7 +9,8 @@ import (
 
 const (
 	// stallTime is the age of the oldest entry from which Shed may drop a backlog. A shorter failure leaves no gap.
-	stallTime = 30 * time.Second
+	// Nor does the wait for the silence of an owner that has crashed.
+	stallTime = 2 * silence
 	// maxBacklog limits the bytes of a stalled backlog. It is needed beside maxWaiting, which counts anew after each start.
 	maxBacklog = 2 * maxWaiting
 	// leastShed is the size of a backlog that is worth a gap while the member's disk has little space.
