@@ -224,7 +224,7 @@ func (s *Session) Orphan() {
 
 // Close ends the session and revokes its lease, which releases all locks and leaderships. When
 // Close returns, the session has no goroutine. If a member or the leader fails meanwhile, Close repeats the revocation,
-// unless the lease came from WithLease.
+// unless the lease came from WithLease. After such a failure, it cannot report a lease that had ended unnoticed.
 func (s *Session) Close(ctx context.Context) error {
 	s.Orphan()
 	if !s.own { // the ID may be granted again, and an abandoned attempt would then revoke that lease
