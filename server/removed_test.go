@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/metadata"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/test/member"
@@ -72,4 +73,22 @@ func TestMemberRemove_OfTheCalledMember(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A client can repeat a write after this error, but not after the stop of the member.
+func TestMemberRemove_TheRemovedFollowerHasNoLeader(t *testing.T) {
+	t.Parallel()
+	configs := steadyClusterOf(t, 3)
+	for _, c := range configs {
+		c.StrictReconfigCheck = false // the check would delay the test
+	}
+	members := startAll(t, configs)
+	gone := members[(leaderOf(t, members)+1)%3]
+	conn := dial(t, gone)
+	_, err := call[etcdserverpb.MemberRemoveResponse](t, conn, "Cluster/MemberRemove", &etcdserverpb.MemberRemoveRequest{ID: gone.state.Data.Identity.MemberID})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return gone.replica.Status().Removed }, time.Minute, time.Millisecond)
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true")
+	err = conn.Invoke(ctx, "/etcdserverpb.KV/Put", &etcdserverpb.PutRequest{Key: []byte("k")}, new(etcdserverpb.PutResponse))
+	require.ErrorContains(t, err, "etcdserver: no leader")
 }

@@ -21,7 +21,8 @@ func (g *Guard) precheck(row *methods.Method, c CallInfo) error {
 	if raft.Learner && !row.Learner {
 		return errs.NotSupportedForLearner
 	}
-	if (raft.Leader == 0 || g.c.Replica.Blocked() || !row.Stalled && g.c.Replica.Stalled()) && NeedsLeader(c) {
+	// A removed member runs for a moment longer. After the error of its stop, a client could not repeat a write.
+	if (raft.Leader == 0 || raft.Removed || g.c.Replica.Blocked() || !row.Stalled && g.c.Replica.Stalled()) && NeedsLeader(c) {
 		return errs.NoLeader
 	}
 	return nil
