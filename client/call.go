@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -153,17 +154,21 @@ func (c *Client) connectBriefly(d *directory) (conn *grpc.ClientConn, release fu
 func callOn[R any, M message[R]](ctx context.Context, c *Client, conn *grpc.ClientConn, m method, req proto.Message) (*R, error) {
 	res := new(R)
 	ctx, req = withOwnTurn(ctx), c.enter(req)
+	var final error // ends the attempts
 	err := c.repeat(ctx, m, func(token string) error {
 		seen := c.order.last()
 		err := c.invoke(ctx, conn, token, m, req, M(res))
-		if err == nil {
+		switch {
+		case err == nil:
 			err = c.order.check(m, M(res), seen)
-		} else if lags(req, err, seen) {
+		case lags(req, err, seen):
 			err = errOlder
+		case conn != c.conn && errors.Is(err, errs.NotSupportedForLearner): // no other endpoint can take the call
+			final, err = err, nil
 		}
 		return err
 	})
-	if err != nil {
+	if err = cmp.Or(err, final); err != nil {
 		return nil, err
 	}
 	c.leave(M(res))

@@ -184,6 +184,16 @@ func TestALearnerIsPassedOver(t *testing.T) {
 	require.Equal(t, 4, voter.count(methodPut))
 }
 
+func TestDefragment_IsNotRepeatedAtALearner(t *testing.T) {
+	learner := startFake(t, func(*received) error {
+		return answer(errs.NotSupportedForLearner.Code(), errs.NotSupportedForLearner.Error())
+	})
+	c := connectTo(t, Config{Endpoints: []string{learner.address, nobody(t)}})
+	_, err := c.Defragment(within(t, time.Minute), learner.address)
+	require.ErrorIs(t, err, errs.NotSupportedForLearner)
+	require.Equal(t, 1, learner.count(methodDefragment))
+}
+
 // A call begins before the server listens. It has not left the process, so it
 // is sent once when the server listens.
 func TestACallWaitsForAConnection(t *testing.T) {
