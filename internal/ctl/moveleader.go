@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -62,23 +63,38 @@ func (t *tool) moveLeader(ctx context.Context, to uint64) error {
 	})
 }
 
-// findLeader returns the member ID and the endpoint of the leader. It logs and skips endpoints that do not answer, and
-// fails if none of the others is the leader.
+// findLeader returns the member ID and the endpoint of the leader. It asks all endpoints at once, so that a lost
+// member delays nothing. It fails if none of those that answer is the leader.
 func (t *tool) findLeader(ctx context.Context, config client.Config) (uint64, string, error) {
 	c, err := t.connectForEach(ctx, config.Endpoints)
 	if err != nil {
 		return 0, "", err
 	}
 	defer c.Close()
+	type answer struct {
+		endpoint string
+		status   *client.StatusResponse
+		err      error
+	}
+	answers := make(chan answer, len(config.Endpoints))
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	for _, e := range config.Endpoints {
-		status, err := t.statusOf(ctx, c, e)
-		switch {
-		case err != nil && errors.Is(err, context.Canceled):
-			return 0, "", err
-		case err != nil:
-			t.log.Warn("failed to get endpoint status", zap.String("endpoint", e), zap.Error(err))
-		case status.Leader != 0 && status.Leader == status.Header.GetMemberId():
-			return status.Leader, e, nil
+		asking.Go(func() {
+			status, err := t.statusOf(ctx, c, e)
+			answers <- answer{e, status, err}
+		})
+	}
+	for range config.Endpoints {
+		switch a := <-answers; {
+		case errors.Is(a.err, context.Canceled):
+			return 0, "", a.err
+		case a.err != nil:
+			t.log.Warn("failed to get endpoint status", zap.String("endpoint", a.endpoint), zap.Error(a.err))
+		case a.status.Leader != 0 && a.status.Leader == a.status.Header.GetMemberId():
+			return a.status.Leader, a.endpoint, nil
 		}
 	}
 	return 0, "", badArguments("no leader endpoint given at %v", config.Endpoints)
