@@ -191,7 +191,7 @@ func (t *tool) verdict(good bool) {
 
 func (t *tool) checkScale(ctx context.Context, c *client.Client, load workload, prefix string) error {
 	endpoint := c.Endpoints()[0]
-	before, err := t.residentBytes(ctx, endpoint)
+	before, err := t.footprintOf(ctx, endpoint)
 	if err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (t *tool) checkScale(ctx context.Context, c *client.Client, load workload, 
 	if err != nil {
 		return err
 	}
-	after, err := t.residentBytes(ctx, endpoint)
+	after, err := t.footprintOf(ctx, endpoint)
 	if err != nil {
 		return err
 	}
@@ -209,28 +209,40 @@ func (t *tool) checkScale(ctx context.Context, c *client.Client, load workload, 
 		fmt.Fprintf(t.stdout, ": too many errors\n%d of %d requests failed\n", m.errors, m.errors+m.puts)
 		return said()
 	}
+	if after.started > before.started+1 { // the value follows the time of the boot, which is rounded to seconds
+		t.verdict(false)
+		fmt.Fprintln(t.stdout, ": the member has restarted, so its memory cannot be compared")
+		return said()
+	}
 	t.verdict(true)
-	_, err = fmt.Fprintf(t.stdout, ": Approximate system memory used : %.2f MB.\n", max(after-before, 0)/(1<<20))
+	_, err = fmt.Fprintf(t.stdout, ": Approximate system memory used : %.2f MB.\n", max(after.resident-before.resident, 0)/(1<<20))
 	return err
 }
 
-// residentBytes returns the memory of the member at an endpoint, from its metrics.
-func (t *tool) residentBytes(ctx context.Context, endpoint string) (float64, error) {
+// footprint describes the process of a member.
+type footprint struct {
+	resident float64 // bytes
+	started  float64 // Unix time; 0 if it is unknown
+}
+
+// footprintOf returns the footprint of the member at an endpoint, from its metrics.
+func (t *tool) footprintOf(ctx context.Context, endpoint string) (footprint, error) {
 	const family = "process_resident_memory_bytes"
 	s, err := t.scraper(endpoint)
 	if err != nil {
-		return 0, err
+		return footprint{}, err
 	}
 	defer s.close()
 	ctx, cancel := context.WithTimeout(ctx, t.global.commandTimeout)
 	defer cancel()
 	metrics, err := s.scrape(ctx)
 	if err != nil {
-		return 0, err
+		return footprint{}, err
 	}
 	bytes, ok := metrics.sum(family, "", "")
 	if !ok {
-		return 0, fmt.Errorf("the metrics of %s have no %s", endpoint, family)
+		return footprint{}, fmt.Errorf("the metrics of %s have no %s", endpoint, family)
 	}
-	return bytes, nil
+	started, _ := metrics.sum("process_start_time_seconds", "", "")
+	return footprint{bytes, started}, nil
 }

@@ -40,6 +40,8 @@ func Main(args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int
 		if s := t.screenOf(*w); s != nil {
 			defer s.flush()
 			*w = s
+		} else if isPipe(*w) {
+			*w = &abandonable{ctx, *w}
 		}
 	}
 	t.log = newLogger(t.stderr, t.level)

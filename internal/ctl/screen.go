@@ -124,8 +124,11 @@ func paint(w io.Writer, colour, text string) {
 
 // behind returns the writer for a child process: the terminal itself instead of a screen.
 func behind(w io.Writer) io.Writer {
-	if s, ok := w.(*screen); ok {
-		return s.file
+	switch w := w.(type) {
+	case *screen:
+		return w.file
+	case *abandonable:
+		return w.to
 	}
 	return w
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -32,6 +33,11 @@ func (t *tool) snapshotCommand() *cobra.Command {
 				defer cancel()
 				ctx = limited
 			}
+			if !signal.Ignored(syscall.SIGHUP) { // a closed terminal must not leave the .part file
+				hungUp, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
+				defer stop()
+				ctx = hungUp
+			}
 			return t.saveSnapshot(ctx, args[0])
 		},
 	})
@@ -49,6 +55,9 @@ func (t *tool) snapshotCommand() *cobra.Command {
 }
 
 func (t *tool) saveSnapshot(ctx context.Context, path string) error {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // the rename would replace a pipe, or /dev/null
+		return &failure{exitInterrupted, fmt.Errorf("snapshot save %s: it is not a regular file", path)}
+	}
 	endpoints, err := t.endpoints(ctx)
 	if err != nil {
 		return err

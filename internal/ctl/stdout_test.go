@@ -2,10 +2,15 @@ package ctl
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"io"
 	"net/http"
+	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -43,4 +48,45 @@ func TestCheck_FailsIfTheResultCannotBeWritten(t *testing.T) {
 	require.NoError(t, err)
 	defer c.Close()
 	assert.ErrorIs(t, run.checkScale(t.Context(), c, workload{}, "check/"), syscall.ENOSPC)
+}
+
+func TestCheck_FailsIfTheMemberHasRestarted(t *testing.T) {
+	var out bytes.Buffer
+	run := &tool{stdout: &out, stderr: &out, global: globalFlags{insecureTransport: true, commandTimeout: time.Minute}}
+	at := listen(t)
+	var started atomic.Int64
+	metrics := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, "process_resident_memory_bytes 1\nprocess_start_time_seconds", started.Add(100))
+	})}
+	go metrics.Serve(at)
+	defer metrics.Close()
+	c, err := client.New(t.Context(), client.Config{Endpoints: []string{at.Addr().String()}})
+	require.NoError(t, err)
+	defer c.Close()
+	require.Error(t, run.checkScale(t.Context(), c, workload{}, "check/"))
+	require.Contains(t, out.String(), "FAIL: the member has restarted")
+}
+
+func TestOutput_ASignalEndsABlockedWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, signal := context.WithCancel(t.Context())
+		unread, pipe := io.Pipe()
+		defer unread.Close()
+		time.AfterFunc(time.Hour, signal)
+		began := time.Now()
+		_, err := fmt.Fprint(&abandonable{ctx, pipe}, "a")
+		require.ErrorIs(t, err, errInterrupted)
+		require.Equal(t, time.Hour+outputGrace, time.Since(began))
+
+		var last bytes.Buffer
+		_, err = fmt.Fprint(&abandonable{ctx, &last}, "Error")
+		require.NoError(t, err)
+		require.Equal(t, "Error", last.String())
+	})
+}
+
+func TestSnapshotSave_ReplacesNoPipe(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "pipe")
+	require.NoError(t, syscall.Mkfifo(path, 0o600))
+	require.ErrorContains(t, new(tool).saveSnapshot(t.Context(), path), "it is not a regular file")
 }
