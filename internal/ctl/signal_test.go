@@ -30,8 +30,15 @@ func TestProcess(t *testing.T) {
 	if !ok {
 		t.Skip("no arguments are given")
 	}
-	os.Exit(Main(strings.Fields(args), nil, os.Stdin, os.Stdout, os.Stderr))
+	var stdout io.Writer = os.Stdout
+	if os.Getenv(hangingOutput) != "" {
+		stdout = struct{ io.Writer }{stdout}
+	}
+	os.Exit(Main(strings.Fields(args), nil, os.Stdin, stdout, os.Stderr))
 }
+
+// hangingOutput is a variable of TestProcess. If it is set, stdout is not recognized as a pipe, and blocks like a file on a hanging disk.
+const hangingOutput = "TOOL_HANGING_OUTPUT"
 
 func process(args string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestProcess$")
@@ -140,7 +147,14 @@ func TestSignal_FailsAnUnfinishedReport(t *testing.T) {
 	}
 }
 
-// A command may be blocked, for example by a full pipe, and not react to the first signal. The second signal
+func TestSignal_TheFirstOneEndsAWriteToAFullPipe(t *testing.T) {
+	cmd := process("--debug version")
+	cmd.Stdout = member.FullPipe(t)
+	signalAfter(t, cmd, "ETCDCTL_")
+	require.True(t, cmd.ProcessState.Exited())
+}
+
+// A command may be blocked, for example by its output, and not react to the first signal. The second signal
 // ends it.
 func TestSignal_TheSecondOneEndsTheProcess(t *testing.T) {
 	blockedUntilKilled(t, process("--debug version"), func() {})
@@ -170,10 +184,10 @@ func TestSignal_TheSecondOneEndsALock(t *testing.T) {
 	})
 }
 
-// blockedUntilKilled starts a process with a full pipe as stdout. After await has returned, it sends signals until one kills the process.
+// blockedUntilKilled starts a process with a stdout that blocks. After await has returned, it sends signals until one kills the process.
 func blockedUntilKilled(t *testing.T, cmd *exec.Cmd, await func()) {
 	t.Helper()
-	cmd.Stdout = member.FullPipe(t)
+	cmd.Stdout, cmd.Env = member.FullPipe(t), append(cmd.Env, hangingOutput+"=1")
 	settings, err := cmd.StderrPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())

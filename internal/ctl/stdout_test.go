@@ -56,7 +56,7 @@ func TestCheck_FailsIfTheMemberHasRestarted(t *testing.T) {
 	at := listen(t)
 	var started atomic.Int64
 	metrics := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintln(w, "process_resident_memory_bytes 1\nprocess_start_time_seconds", started.Add(100))
+		fmt.Fprintln(w, "process_resident_memory_bytes 1\n# TYPE process_start_time_seconds gauge\nprocess_start_time_seconds", started.Add(100))
 	})}
 	go metrics.Serve(at)
 	defer metrics.Close()
