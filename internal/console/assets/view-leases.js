@@ -39,15 +39,13 @@ async function listLeases(only, signal) {
   return leases.map((l) => l.ID);
 }
 
-/** Asks whether to revoke a lease. If it gains keys while the dialog is open, the question is repeated. */
+/** Asks whether to revoke a lease. If it gains keys while the dialog is open, the question is repeated once. */
 async function confirmRevocation(lease, signal) {
-  for (;;) {
-    const effect = lease.keys === null ? 'This deletes its keys.' : `This deletes ${plural(lease.keys.length, 'key')}.`;
-    if (!(await confirm('Revoke this lease?', `Lease ${hex(lease.id)}. ${effect}`, 'Revoke'))) return false;
-    const announced = lease.keys && new Set(lease.keys);
-    lease = await readLease(lease.id, signal);
-    if (!announced || (lease.keys && announced.isSupersetOf(new Set(lease.keys)))) return true;
-  }
+  const effect = ({ keys }) => (keys === null ? 'This deletes its keys.' : `This deletes ${plural(keys.length, 'key')}.`);
+  if (!(await confirm('Revoke this lease?', `Lease ${hex(lease.id)}. ${effect(lease)}`, 'Revoke'))) return false;
+  const now = await readLease(lease.id, signal);
+  if (!lease.keys || (now.keys && new Set(lease.keys).isSupersetOf(new Set(now.keys)))) return true;
+  return confirm('Revoke this lease?', `Lease ${hex(lease.id)} has gained keys, and may gain more. ${effect(now)}`, 'Revoke');
 }
 
 export function mount(root, signal) {

@@ -1,6 +1,6 @@
 import { Away, cancellation, codes, stream } from './api.js';
 import { fromBase64, plural, prefixRange, range, read, show, toText } from './bytes.js';
-import { empty, h, notice, say } from './dom.js';
+import { empty, h, notice } from './dom.js';
 import { address, go } from './router.js';
 
 /** Events that stay in the list, and characters that are shown of a value. */
@@ -108,7 +108,7 @@ export function mount(root, signal) {
       } catch (error) {
         if (ends.aborted) return;
         if (error.code === codes.unavailable || error.needsLogin) {
-          say(status, notice('warn', `The watch waits: ${error.message}.`));
+          status.replaceChildren(...lost, notice('warn', `The watch waits: ${error.message}.`));
         } else if (!(error instanceof Away)) {
           status.replaceChildren(notice('bad', /permission denied/.test(error.message) ? 'You may not read all of these keys.' : error.message));
           stop();
