@@ -18,6 +18,7 @@ type orphans struct{ exited chan os.Signal }
 
 func adoptOrphans() *orphans { return &orphans{} }
 
-func (*orphans) close()               {}
-func (*orphans) reap(int)             {}
-func (*orphans) end(<-chan os.Signal) {}
+func (*orphans) close()                    {}
+func (*orphans) reap(int)                  {}
+func (*orphans) spare(int)                 {}
+func (*orphans) end(int, <-chan os.Signal) {}

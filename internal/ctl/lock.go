@@ -88,29 +88,51 @@ func (t *tool) runLocked(ctx context.Context, s *concurrency.Session, m *concurr
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	ended := make(chan error, 1)
+	return statusOf(t.supervise(cmd, left, signals, s.Done())) // ctx does not show the loss after a signal has ended it
+}
+
+// supervise passes signals on to a running command, sends SIGTERM when lost is closed, and returns the result of Cmd.Wait. If the
+// command fails after a signal, supervise also ends its orphans: a shell leaves its current command running.
+func (t *tool) supervise(cmd *exec.Cmd, left *orphans, signals chan os.Signal, lost <-chan struct{}) error {
+	pid, ended := cmd.Process.Pid, make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
-	lost := s.Done() // ctx does not show the loss after a signal has ended it
-	for stopping := false; ; {
+	for signalled := false; ; {
+		var got os.Signal
 		select {
 		case err := <-ended:
-			if _, killed := killedBy(err); killed || stopping { // a shell leaves its current command running
-				left.end(signals)
+			if lost == nil || err != nil && (signalled || hasSignal(signals)) {
+				left.end(pid, signals)
 			}
-			return statusOf(err)
+			return err
 		case <-left.exited:
-			left.reap(cmd.Process.Pid)
-		case got := <-signals:
-			// A terminal sends the signals of its keys to the command directly.
-			typed := got == os.Interrupt || got == syscall.SIGQUIT
-			if !typed || !t.onTerminal() {
-				_ = cmd.Process.Signal(got) // the command may have ended
-			}
-			stopping = stopping || typed || got == syscall.SIGTERM
+			left.reap(pid)
+			continue
+		case got = <-signals:
 		case <-lost:
-			lost, stopping = nil, true
-			_ = cmd.Process.Signal(syscall.SIGTERM)
+			lost, got = nil, syscall.SIGTERM
 		}
+		if !signalled {
+			signalled = true
+			left.spare(pid)
+		}
+		// A terminal sends the signals of its keys to the command directly.
+		if typed := got == os.Interrupt || got == syscall.SIGQUIT; !typed || !t.onTerminal() {
+			_ = cmd.Process.Signal(got) // the command may have ended
+		}
+	}
+}
+
+// hasSignal reports whether a signal has arrived, and takes it. After a signal to the process group, the command may end before
+// the runtime has delivered that signal.
+func hasSignal(signals <-chan os.Signal) bool {
+	flush := make(chan os.Signal, 1)
+	signal.Notify(flush, syscall.SIGTERM)
+	signal.Stop(flush) // waits for the signals that are being delivered
+	select {
+	case <-signals:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -122,24 +144,15 @@ func (t *tool) onTerminal() bool {
 // statusOf converts the result of Cmd.Wait to an error with the exit status that a shell would
 // report.
 func statusOf(err error) error {
-	if by, killed := killedBy(err); killed {
-		return &failure{status: 128 + int(by)}
-	}
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return &failure{status: exit.ExitCode()}
-	}
 	if err == nil { // a failed release must not replace this status: a script would run the command again
 		return &failure{status: 0}
 	}
-	return err
-}
-
-// killedBy reports whether the result of Cmd.Wait means that a signal has ended the command, and returns that signal.
-func killedBy(err error) (syscall.Signal, bool) {
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		if w, ok := exit.Sys().(syscall.WaitStatus); ok && w.Signaled() {
-			return w.Signal(), true
-		}
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return err
 	}
-	return 0, false
+	if w, ok := exit.Sys().(syscall.WaitStatus); ok && w.Signaled() {
+		return &failure{status: 128 + int(w.Signal())}
+	}
+	return &failure{status: exit.ExitCode()}
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"syscall"
@@ -20,7 +19,7 @@ const orphanPoll = 50 * time.Millisecond
 // A process group would find them, too, but would take the command away from its terminal, and from signals to the group of etcdctl.
 type orphans struct {
 	exited chan os.Signal // gets SIGCHLD; nil if orphans cannot be found
-	others []int          // earlier children, such as those of a shell that has become etcdctl
+	others []int          // children that end spares, such as those of a shell that has become etcdctl
 }
 
 // adoptOrphans makes this process the parent of the orphans of later commands. The caller must call reap for each signal
@@ -49,15 +48,23 @@ func (o *orphans) reap(command int) {
 	}
 }
 
+// spare makes end ignore the present orphans, which the command has detached on purpose. It is called before the command gets
+// its first signal. It does nothing if a signal to the process group has already ended the command.
+func (o *orphans) spare(command int) {
+	if detached := children(); o.exited != nil && isRunning(command) {
+		o.others = detached
+	}
+}
+
 // end sends SIGTERM to each orphan, passes further signals on to them, and blocks until all have ended. It spares
-// daemons, which have a session of their own.
-func (o *orphans) end(signals <-chan os.Signal) {
+// daemons, which have neither the session of this process nor that of the command.
+func (o *orphans) end(command int, signals <-chan os.Signal) {
 	told := map[int]bool{}
 	session, _ := unix.Getsid(0) // it cannot fail for the caller
 	for o.exited != nil {
 		running := slices.DeleteFunc(children(), func(pid int) bool {
 			its, _ := unix.Getsid(pid) // a child exists until it is reaped
-			return its != session || slices.Contains(o.others, pid)
+			return its != session && its != command || slices.Contains(o.others, pid)
 		})
 		if len(running) == 0 {
 			return
@@ -92,15 +99,30 @@ func reaped(pid int) bool {
 // children returns the IDs of the children of this process.
 func children() (pids []int) {
 	self := strconv.Itoa(os.Getpid())
-	paths, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
-	for _, path := range paths {
-		stat, _ := os.ReadFile(path) // the process may have ended
-		// The state and the parent follow the name, which is in parentheses and may contain any character.
-		if fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]); len(fields) > 1 && string(fields[1]) == self {
-			if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {
+	entries, _ := os.ReadDir("/proc") // without /proc there are none
+	for _, e := range entries {
+		if pid, err := strconv.Atoi(e.Name()); err == nil {
+			if _, parent := readStat(pid); parent == self {
 				pids = append(pids, pid)
 			}
 		}
 	}
 	return pids
+}
+
+// isRunning reports whether a process exists and is no zombie.
+func isRunning(pid int) bool {
+	state, _ := readStat(pid)
+	return state != "" && state != "Z" && state != "X"
+}
+
+// readStat returns the state of a process and the ID of its parent. Both are empty if the process does not exist.
+func readStat(pid int) (state, parent string) {
+	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	// Both follow the name, which is in parentheses and may contain any character.
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	if len(fields) < 2 {
+		return "", ""
+	}
+	return string(fields[0]), string(fields[1])
 }
