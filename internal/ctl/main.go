@@ -41,7 +41,7 @@ func Main(args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int
 			defer s.flush()
 			*w = s
 		} else if isPipe(*w) {
-			*w = &abandonable{ctx, *w}
+			*w = &abandonable{ctx: ctx, to: *w}
 		}
 	}
 	t.log = newLogger(t.stderr, t.level)

@@ -55,8 +55,8 @@ func (t *tool) snapshotCommand() *cobra.Command {
 }
 
 func (t *tool) saveSnapshot(ctx context.Context, path string) error {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // the rename would replace a pipe, or /dev/null
-		return &failure{exitInterrupted, fmt.Errorf("snapshot save %s: it is not a regular file", path)}
+	if err := t.checkTarget(path); err != nil {
+		return &failure{exitInterrupted, fmt.Errorf("snapshot save %s: %w", path, err)}
 	}
 	endpoints, err := t.endpoints(ctx)
 	if err != nil {
@@ -81,6 +81,23 @@ func (t *tool) saveSnapshot(ctx context.Context, path string) error {
 	fmt.Fprintf(t.stdout, "Snapshot saved at %s\n", path)
 	if s.Version != "" {
 		fmt.Fprintf(t.stdout, "Server version %s\n", s.Version)
+	}
+	return nil
+}
+
+// checkTarget returns an error if path must not be replaced by a rename, such as /dev/null or /dev/stdout.
+func (t *tool) checkTarget(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil // the write reports a problem of the directory
+	}
+	if !info.Mode().IsRegular() {
+		return errors.New("it is not a regular file")
+	}
+	if stdout, ok := t.stdout.(*os.File); ok {
+		if redirected, err := stdout.Stat(); err == nil && os.SameFile(info, redirected) {
+			return errors.New("a snapshot cannot be written to stdout")
+		}
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"os"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,10 +17,15 @@ const outputGrace = time.Second
 type abandonable struct {
 	ctx context.Context
 	to  io.Writer
+
+	abandoned atomic.Bool // further writes fail at once
 }
 
 // Write implements io.Writer.
 func (w *abandonable) Write(b []byte) (int, error) {
+	if w.abandoned.Load() {
+		return 0, errInterrupted
+	}
 	var n int
 	own, written := bytes.Clone(b), make(chan error, 1)
 	go func() {
@@ -36,6 +42,7 @@ func (w *abandonable) Write(b []byte) (int, error) {
 	case err := <-written:
 		return n, err
 	case <-time.After(outputGrace):
+		w.abandoned.Store(true)
 		return 0, errInterrupted
 	}
 }
