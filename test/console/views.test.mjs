@@ -35,6 +35,14 @@ const item = (page, name) => page.getByRole('treeitem', { name, exact: true });
 const button = (page, name) => page.getByRole('button', { name, exact: true });
 const value = (page) => page.getByLabel('Value', { exact: true });
 
+/** Fills in the dialog of the login, and waits for it to close. */
+async function logIn(page, name, password) {
+  await page.getByRole('dialog').getByLabel('User').fill(name);
+  await page.getByRole('textbox', { name: 'Password' }).fill(password);
+  await page.keyboard.press('Enter');
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+}
+
 // The cost of a level must not depend on the number of keys. So the answers are counted, and the time is
 // only printed: it depends on what else runs.
 test(`a tree of ${many} keys opens page by page`, async () => {
@@ -406,13 +414,7 @@ describe('console', { concurrency: 3 }, () => {
       const asRoot = async (path, request) => own.call(path, request, (await own.call('auth/authenticate', { name: 'root', password: 'secret' })).token);
       const put = (text) => asRoot('kv/put', { key: base64('w'), value: base64(text) });
       await open(own, 'watch?key=w', async (page) => {
-        const logIn = async () => {
-          await page.getByRole('dialog').getByLabel('User').fill('root');
-          await page.getByRole('textbox', { name: 'Password' }).fill('secret');
-          await page.keyboard.press('Enter');
-          await page.getByRole('dialog').waitFor({ state: 'detached' });
-        };
-        await logIn();
+        await logIn(page, 'root', 'secret');
         await sees(page, 'Changes will appear here.');
         await put('before');
         await sees(page, 'Watching w: 1 event');
@@ -420,13 +422,13 @@ describe('console', { concurrency: 3 }, () => {
         own.run();
         await own.ready();
         await put('meanwhile');
-        await logIn();
+        await logIn(page, 'root', 'secret');
         await sees(page, 'Watching w: 2 events');
         await button(page, 'Stop').click();
         await sees(page, 'Stopped watching w: 2 events');
         await asRoot('auth/user/changepw', { name: 'root', password: 'secret' });
         await button(page, 'Watch').click();
-        await logIn();
+        await logIn(page, 'root', 'secret');
         await sees(page, 'Changes will appear here.');
 
         // Without an answer, the page must not claim that authentication is off. Later it must notice that it is.
@@ -541,17 +543,11 @@ describe('console', { concurrency: 3 }, () => {
         await button(page, 'Edit').click();
         await value(page).fill('draft');
         // The token ends while the member is away. The draft stays until the user logs out.
-        const logIn = async () => {
-          await page.getByRole('dialog').getByLabel('User').fill('alice');
-          await page.getByRole('textbox', { name: 'Password' }).fill('new');
-          await page.keyboard.press('Enter');
-          await page.getByRole('dialog').waitFor({ state: 'detached' });
-        };
         await page.route('**/v3/kv/range', (route) => route.abort());
         await own.call('auth/user/changepw', { name: 'alice', password: 'new' }, root);
         await page.getByRole('dialog').waitFor();
         await page.unroute('**/v3/kv/range');
-        await logIn();
+        await logIn(page, 'alice', 'new');
         assert.equal(await value(page).inputValue(), 'draft');
         await page.route('**/v3/auth/status', (route) => route.abort()); // the page is cleared without the member
         await button(page, 'Log out').click();
@@ -559,7 +555,7 @@ describe('console', { concurrency: 3 }, () => {
         await button(page, 'Log out').waitFor({ state: 'detached' });
         assert.equal(await page.getByRole('treeitem').count(), 0);
         await page.unroute('**/v3/auth/status');
-        await logIn();
+        await logIn(page, 'alice', 'new');
         await item(page, 'app/').waitFor();
       }, { expected: /ERR_FAILED|status of (400|401|403)/ });
     } finally {

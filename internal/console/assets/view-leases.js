@@ -9,7 +9,7 @@ const fewKeys = 5;
 const hex = (id) => BigInt(id).toString(16);
 
 /** Returns the ID that hex or etcdctl has written, or undefined if the text is no ID. */
-function fromHex(text) {
+function parseID(text) {
   const [, minus, digits] = /^(-?)([0-9a-f]{1,16})$/i.exec(text) ?? [];
   return digits && String(BigInt.asIntN(64, BigInt(`0x${digits}`) * (minus ? -1n : 1n)));
 }
@@ -34,7 +34,7 @@ async function readLease(id, signal) {
 
 /** Returns the IDs of all leases, or only that of the address. One lease needs no permission for the keys of others. */
 async function listLeases(only, signal) {
-  if (only) return [fromHex(only)].filter(Boolean);
+  if (only) return [parseID(only)].filter(Boolean);
   const { leases = [] } = await call('v3/lease/leases', {}, signal);
   return leases.map((l) => l.ID);
 }

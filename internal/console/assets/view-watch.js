@@ -110,7 +110,7 @@ export function mount(root, signal) {
         if (error.code === codes.unavailable || error.needsLogin) {
           status.replaceChildren(...lost, notice('warn', `The watch waits: ${error.message}.`));
         } else if (!(error instanceof Away)) {
-          status.replaceChildren(notice('bad', /permission denied/.test(error.message) ? 'You may not read all of these keys.' : error.message));
+          status.replaceChildren(...lost, notice('bad', /permission denied/.test(error.message) ? 'You may not read all of these keys.' : error.message));
           stop();
           return;
         }
