@@ -55,10 +55,10 @@ func TestShed_LimitsTheBacklogOfSeveralStarts(t *testing.T) {
 	o := newHistory(t).options(disk.New())
 	o.Now = func() time.Time { return now }
 	w := NewWriter(o, log, 3)
-	now = now.Add(stallTime - time.Second)
+	now = now.Add(silence + 2*retryPause)
 	w.Shed(true)
-	require.Zero(t, w.Retained(), "the disk of the archive may be mounted late")
-	now = now.Add(time.Second)
+	require.Zero(t, w.Retained(), "after a crash, the folder may still belong to the previous process")
+	now = now.Add(stallTime)
 	w.Shed(false)
 	require.EqualValues(t, 2, w.Retained())
 }
