@@ -29,7 +29,8 @@ func (t *tool) lockCommand() *cobra.Command {
 The command runs while the lock is held. ETCD_LOCK_KEY has the key of the lock, and
 ETCD_LOCK_REV its creation revision, which is higher for each new owner. Options of
 the command must follow --. etcdctl passes signals on to the command, and exits with
-its status. If the lease of the lock is lost, the command gets SIGTERM.`,
+its status. If the lease of the lock is lost, the command gets SIGTERM. On Linux, if a
+signal ends a script, the lock is held until its processes have ended.`,
 	}
 	ttl := cmd.Flags().Int("ttl", 10, "TTL in seconds: others get the lock if its owner is silent for that long")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
