@@ -3,12 +3,15 @@ package main
 
 import (
 	"os"
+	"time"
 
+	"etcd.alt/internal/signals"
 	"etcd.alt/server"
 )
 
 func main() {
-	stderr := &timedWriter{out: os.Stderr}
+	// A program that has failed must exit although its stderr is blocked, so that a supervisor can restart it.
+	stderr := &signals.Writer{To: os.Stderr, Grace: 2 * time.Second}
 	if len(os.Args) > 1 && isProxy(os.Args[1]) {
 		os.Exit(proxy(os.Args[1:], stderr))
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -41,7 +42,7 @@ func Main(args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int
 			defer s.flush()
 			*w = s
 		} else if isPipe(*w) {
-			*w = &abandonable{ctx: ctx, to: *w}
+			*w = &signals.Writer{To: *w, Stopping: ctx.Done(), Grace: time.Second}
 		}
 	}
 	t.log = newLogger(t.stderr, t.level)

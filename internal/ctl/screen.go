@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/term"
+
+	"etcd.alt/internal/signals"
 )
 
 // screen writes text to a terminal. It escapes control characters other than newline and tab, so that untrusted keys,
@@ -122,13 +124,23 @@ func paint(w io.Writer, colour, text string) {
 	}
 }
 
-// behind returns the writer for a child process: the terminal itself instead of a screen.
+// behind returns the writer for a child process: the terminal or the pipe itself.
 func behind(w io.Writer) io.Writer {
 	switch w := w.(type) {
 	case *screen:
 		return w.file
-	case *abandonable:
-		return w.to
+	case *signals.Writer:
+		return w.To
 	}
 	return w
+}
+
+// isPipe reports whether w is a pipe or a socket, which blocks if its reader does not read.
+func isPipe(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -94,4 +95,19 @@ func TestSnapshotSave_RefusesAFileThatCannotFit(t *testing.T) {
 		require.NoError(t, os.WriteFile(path+".part", make([]byte, 1<<20), 0o600))
 		require.NoError(t, save(1<<20))
 	})
+}
+
+func TestSnapshotSave_ReplacesNoPipe(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "pipe")
+	require.NoError(t, syscall.Mkfifo(path, 0o600))
+	require.ErrorContains(t, new(tool).saveSnapshot(t.Context(), path), "it is not a regular file")
+}
+
+func TestSnapshotSave_ReplacesNoLinkToStdout(t *testing.T) {
+	stdout, err := os.Create(filepath.Join(t.TempDir(), "backup.db"))
+	require.NoError(t, err)
+	defer stdout.Close()
+	link := filepath.Join(t.TempDir(), "stdout")
+	require.NoError(t, os.Symlink(stdout.Name(), link))
+	require.ErrorContains(t, (&tool{stdout: stdout}).saveSnapshot(t.Context(), link), "cannot be written to stdout")
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// errInterrupted is returned when a signal interrupts a read from stdin, or a blocked write.
+// errInterrupted is returned when a signal interrupts a read from stdin.
 var errInterrupted = errors.New("interrupted")
 
 // interruptible is a reader that returns errInterrupted when ctx ends. The underlying read continues in the background,

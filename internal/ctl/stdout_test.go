@@ -2,16 +2,11 @@ package ctl
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -66,40 +61,4 @@ func TestCheck_FailsIfTheMemberHasRestarted(t *testing.T) {
 	defer c.Close()
 	require.Error(t, run.checkScale(t.Context(), c, workload{}, "check/"))
 	require.Contains(t, out.String(), "FAIL: the member has restarted")
-}
-
-func TestOutput_ASignalEndsABlockedWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, signal := context.WithCancel(t.Context())
-		unread, pipe := io.Pipe()
-		defer unread.Close()
-		time.AfterFunc(time.Hour, signal)
-		began := time.Now()
-		blocked := &abandonable{ctx: ctx, to: pipe}
-		for range 3 {
-			_, err := fmt.Fprint(blocked, "a")
-			require.ErrorIs(t, err, errInterrupted)
-		}
-		require.Equal(t, time.Hour+outputGrace, time.Since(began))
-
-		var last bytes.Buffer
-		_, err := fmt.Fprint(&abandonable{ctx: ctx, to: &last}, "Error")
-		require.NoError(t, err)
-		require.Equal(t, "Error", last.String())
-	})
-}
-
-func TestSnapshotSave_ReplacesNoPipe(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "pipe")
-	require.NoError(t, syscall.Mkfifo(path, 0o600))
-	require.ErrorContains(t, new(tool).saveSnapshot(t.Context(), path), "it is not a regular file")
-}
-
-func TestSnapshotSave_ReplacesNoLinkToStdout(t *testing.T) {
-	stdout, err := os.Create(filepath.Join(t.TempDir(), "backup.db"))
-	require.NoError(t, err)
-	defer stdout.Close()
-	link := filepath.Join(t.TempDir(), "stdout")
-	require.NoError(t, os.Symlink(stdout.Name(), link))
-	require.ErrorContains(t, (&tool{stdout: stdout}).saveSnapshot(t.Context(), link), "cannot be written to stdout")
 }

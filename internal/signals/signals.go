@@ -1,4 +1,4 @@
-// Package signals turns the signals that stop a program into the end of a context.
+// Package signals turns the signals that stop a program into the end of a context, and keeps blocked output from delaying the exit.
 package signals
 
 import (
