@@ -251,3 +251,22 @@ func TestRelay_ForwardsTheDeadlineOfReads(t *testing.T) {
 	txn.Failure = []*etcdserverpb.RequestOp{{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: &etcdserverpb.PutRequest{Key: get.Key}}}}
 	require.Zero(t, deadlineOf(txnPath, txn))
 }
+
+// No timer of the limit runs here, so only a check can end the streams.
+func TestKeepAlive_ARaisedLimitLeavesAMemberThatHangs(t *testing.T) {
+	t.Parallel()
+	p, _ := startProxy(t, fakeMember(t, hangs), func(c *Config) { c.Endpoints = append(c.Endpoints, fakeMember(t, hangs)) })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	raised := newAnswerLimit(renewPatience)
+	raised.exceeded()
+	r := &renewer{p: p, ctx: ctx, out: newSender()}
+	r.mu.renewal = raised
+	require.ErrorIs(t, r.renew(), errHangs, "the shared stream")
+
+	attempt, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	_, err := r.renewAt(attempt, end, 1, &raised)
+	require.Error(t, err)
+	require.ErrorIs(t, context.Cause(attempt), errHangs, "the stream of one lease")
+}
