@@ -30,6 +30,8 @@ func (c *Config) loadSecret(files reading, option, path string) ([]byte, error) 
 		return nil, fail(errors.New("it is empty"))
 	case len(secret) < leastSecret:
 		return nil, fail(fmt.Errorf("it has %d bytes; a secret of fewer than %d could be guessed", len(secret), leastSecret))
+	case len(bytes.TrimSpace(secret)) == 0:
+		return nil, fail(errors.New("it has only white space, which could be guessed"))
 	}
 	if kind := publicKind(cert.WithoutBOM(secret)); kind != "" {
 		return nil, fail(fmt.Errorf("it holds a %s, which is no secret to sign with %s", kind, c.SignMethod))
@@ -37,7 +39,7 @@ func (c *Config) loadSecret(files reading, option, path string) ([]byte, error) 
 	return secret, nil
 }
 
-// publicKind returns the kind of a public key or certificate, as PEM, DER or a line of OpenSSH, or
+// publicKind returns the kind of a public key or certificate, as PEM, DER, a line of OpenSSH or a JSON web key set, or
 // "" for other data. A public key or certificate may be known to anyone, so it must not be used as
 // a secret.
 func publicKind(data []byte) string {
@@ -62,7 +64,18 @@ func publicKind(data []byte) string {
 	if bytes.HasPrefix(data, []byte("ssh-")) || bytes.HasPrefix(data, []byte("ecdsa-sha2-")) {
 		return key
 	}
+	if _, _, err := parseKeySet(data, ""); err == nil {
+		return "set of public keys"
+	}
 	return ""
+}
+
+// withoutBlock returns the error for a file in which no PEM block can be decoded.
+func withoutBlock(data []byte) error {
+	if cert.IsPEM(string(data)) {
+		return errors.New("its PEM block is incomplete, indented, or lacks a line end")
+	}
+	return errors.New("there is no PEM block in it")
 }
 
 // publicFile is the content of a file of public keys.
@@ -105,7 +118,7 @@ func (c *Config) loadPublic(files reading, path string) (file publicFile, err er
 		}
 	}
 	if len(file.keys) == 0 {
-		return file, fail(errors.New("there is no PEM block in it"))
+		return file, fail(withoutBlock(data))
 	}
 	file.cut, file.unused = cert.CutShort(data), !isChain(chain)
 	return file, nil
@@ -174,7 +187,7 @@ func parsePrivate(data []byte) (crypto.Signer, error) {
 		private := parseDER(block.Bytes)
 		if private == nil {
 			// The library's error might contain parts of the key.
-			return nil, fmt.Errorf("the %s in it cannot be parsed", block.Type)
+			return nil, fmt.Errorf("the %s in it cannot be parsed, or is none of RSA (without PSS parameters), P-256, P-384, P-521 and Ed25519", block.Type)
 		}
 		signer, ok := private.(crypto.Signer)
 		if !ok {
@@ -182,7 +195,7 @@ func parsePrivate(data []byte) (crypto.Signer, error) {
 		}
 		return signer, nil
 	}
-	return nil, errors.New("there is no PEM block in it")
+	return nil, withoutBlock(data)
 }
 
 // parseDER returns a private key in any format, or nil. Some programs confuse the labels of the

@@ -1,6 +1,7 @@
 package token
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"testing"
@@ -44,4 +45,27 @@ func TestLoad_ReadsPublicKeysAfterACertificate(t *testing.T) {
 	p, _, logs := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+path)
 	require.Len(t, must(p.config.load(p.config.read())).keySet().keys, 2)
 	require.Equal(t, 1, logs.FilterMessageSnippet("ignoring certificates after the first one").Len())
+}
+
+// cat joins two blocks into one damaged block if the first file has no line end.
+func TestLoad_ReportsJoinedBlocks(t *testing.T) {
+	joined := slices.Concat(bytes.TrimSpace(pkix1(newEd(t))), pkix1(newEd(t)))
+	config := must(Parse("jwt,sign-method=EdDSA,pub-key=" + writeFile(t, "pub", joined)))
+	_, err := config.load(config.read())
+	require.ErrorContains(t, err, "lacks a line end")
+
+	_, _, logs := startSigned(t, "jwt,sign-method=EdDSA,pub-key="+writeFile(t, "pub", slices.Concat(pkix1(newEd(t)), joined)))
+	require.Equal(t, 1, logs.FilterMessageSnippet("ignoring a PEM block").Len())
+}
+
+func TestLoad_NamesTheDefectOfAKeySet(t *testing.T) {
+	for content, want := range map[string]string{
+		"{\"keys\": [\n{},\n]}":            "invalid JSON in line 3",
+		`{"kty": "OKP", "crv": "Ed25519"}`: `expected {"keys": [...]}`,
+		`[{"kty": "OKP"}]`:                 `expected {"keys": [...]}`,
+	} {
+		config := must(Parse("jwt,sign-method=EdDSA,jwks=" + writeFile(t, "jwks", []byte(content))))
+		_, err := config.load(config.read())
+		require.ErrorContains(t, err, want)
+	}
 }

@@ -103,7 +103,7 @@ func (p *signed) describe(set *keySet) []zap.Field {
 	return fields
 }
 
-// warnIgnored logs the unusable keys of the JSON file, in one line, and each file with unused certificates.
+// warnIgnored logs the unusable keys of the JSON file, in one line, and each file with unused certificates or a damaged block.
 // It is called once for each content of the files.
 func (p *signed) warnIgnored(c contents) {
 	const most = 8 // limit of the reasons in one line
@@ -112,6 +112,9 @@ func (p *signed) warnIgnored(c contents) {
 			zap.Int("ignored", n), zap.Strings("errors", c.ignored[:min(n, most)]))
 	}
 	for i, file := range c.pair.public {
+		if file.cut {
+			p.logger.Warn("ignoring a PEM block that is incomplete or lacks a line end", zap.String("file", p.config.PublicKeys[i]))
+		}
 		if file.unused {
 			p.logger.Warn("ignoring certificates after the first one; repeat pub-key for each certificate", zap.String("file", p.config.PublicKeys[i]))
 		}

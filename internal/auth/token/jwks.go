@@ -1,6 +1,7 @@
 package token
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -35,9 +36,15 @@ type jwk struct {
 func parseKeySet(data []byte, configured string) (keys []key, ignored []string, err error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
+		Kty  any               `json:"kty"` // only a single key has it
 	}
-	if err := json.Unmarshal(data, &set); err != nil {
-		return nil, nil, errors.New("it is not a JSON web key set")
+	err = json.Unmarshal(data, &set)
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok { // its text has a character of the file, which may be a secret
+		line := 1 + bytes.Count(data[:min(int(syntax.Offset), len(data))], []byte("\n"))
+		return nil, nil, fmt.Errorf("it is not a JSON web key set: invalid JSON in line %d", line)
+	}
+	if err != nil || set.Keys == nil && set.Kty != nil {
+		return nil, nil, errors.New(`it is not a JSON web key set: expected {"keys": [...]}`)
 	}
 	for i, raw := range set.Keys {
 		k, ok, err := parseKey(raw, configured)
