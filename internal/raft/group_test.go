@@ -3,6 +3,7 @@ package raft
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -100,6 +101,32 @@ func TestGroup_OneLostAppendIsSentOnceMoreUnderReads(t *testing.T) {
 	g.run(g.held[lost+1:]...)
 	require.EqualValues(t, 10+puts, g.nodes[2].Status().Applied)
 	require.Less(t, g.bytes, 3*puts*size)
+}
+
+// The link to the follower carries heartbeats. Its appends are slow, or get lost without a report.
+func TestGroup_ALargeProbeIsSentOnce(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		g := newGroup(t)
+		for id := range uint64(3) {
+			g.start(id+1, 3, 9, history("a", 9, 1))
+		}
+		g.elect()
+		g.hold = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgApp }
+		const size = 100_000
+		g.put(strings.Repeat("x", size))
+		g.held = nil
+		g.nodes[1].ReportUnreachable(2)
+		for range 50 {
+			g.tick()
+		}
+		if g.hold = nil; lost {
+			g.tick()
+		} else {
+			g.run(g.held...)
+		}
+		require.EqualValues(t, 11, g.nodes[2].Status().Applied)
+		require.Less(t, g.bytes, 2*size)
+	}
 }
 
 func TestGroup_AFollowerThatRestartsInItsCatchUpWaitsForNoTick(t *testing.T) {

@@ -4,45 +4,35 @@ import "go.etcd.io/raft/v3/raftpb"
 
 // While the library waits for a member's first acknowledgement, it sends the same entries again after each
 // heartbeat response. Each read barrier causes such a response. A member that installs a snapshot, or has a slow
-// link, would get a megabyte for each of them. So a large append is repeated only after a growing pause.
+// link, would get a megabyte for each of them. So a large append is repeated without its entries. If the first one was
+// lost, the member accepts the empty one, and the library then sends the entries again.
 
-const (
-	// leastRepeatBytes is the size of the smallest append with such a pause.
-	leastRepeatBytes = 16 << 10
-	// longestRepeatPause limits the pause, in ticks.
-	longestRepeatPause = 8
-)
+// leastRepeatBytes is the size of the smallest append that is repeated without its entries.
+const leastRepeatBytes = 16 << 10
 
 // repeats has the last large append to each member, until the member accepts one or asks for an entry, or the
 // append is reported as lost.
 type repeats map[uint64]sentAppend
 
-type sentAppend struct {
-	term, index uint64
-	at, pause   int64 // in ticks
-}
+type sentAppend struct{ term, index uint64 }
 
-// tooSoon reports whether m repeats an append within its pause. Otherwise it records that m is sent.
-func (r repeats) tooSoon(m *raftpb.Message, now int64) bool {
+// strip removes the entries of m if it repeats a large append. Otherwise it records that m is sent.
+func (r repeats) strip(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgApp {
-		return false
+		return
 	}
 	bytes := 0
 	for _, e := range m.GetEntries() {
 		bytes += len(e.GetData())
 	}
 	if bytes < leastRepeatBytes {
-		return false
+		return
 	}
-	next := sentAppend{m.GetTerm(), m.GetIndex(), now, 1}
-	if last := r[m.GetTo()]; last.term == next.term && last.index == next.index {
-		if now < last.at+last.pause {
-			return true
-		}
-		next.pause = min(2*last.pause, longestRepeatPause)
+	next := sentAppend{m.GetTerm(), m.GetIndex()}
+	if r[m.GetTo()] == next {
+		m.Entries = nil
 	}
 	r[m.GetTo()] = next
-	return false
 }
 
 // emptyAppends has the last append without entries to each member. While too many appends are in flight, the library

@@ -77,7 +77,8 @@ func (n *Node) collect() {
 				n.out.Applies = append(n.out.Applies, &Apply{Entries: m.GetEntries(), responses: m.GetResponses()})
 			default:
 				n.concealCommit(m)
-				if n.repeats.tooSoon(m, n.activity.now) || n.empties.tooSoon(m, n.activity.now) {
+				n.repeats.strip(m)
+				if n.empties.tooSoon(m, n.activity.now) {
 					continue
 				}
 				n.sent(m)

@@ -63,7 +63,7 @@ func TestSnapshot_ReadsDoNotRepeatAppendsToItsReceiver(t *testing.T) {
 	for range 50 {
 		c.tick()
 	}
-	require.LessOrEqual(t, sent, 10<<20, "heartbeats repeat them seldom")
+	require.LessOrEqual(t, sent, 2<<20, "heartbeats repeat no entries either")
 }
 
 // twoBehind returns five members. The members 4 and 5 are down, and need a snapshot. id is that of the last proposal.
