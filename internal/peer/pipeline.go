@@ -14,8 +14,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// pipelineWorkers is the number of concurrent posts to one member.
-const pipelineWorkers = 4
+const (
+	// pipelineWorkers is the number of concurrent posts to one member.
+	pipelineWorkers = 4
+	// largeAppend is the size above which later appends wait for the post of an append. On a slow link, large posts
+	// would time out together. A small append would overtake the large one, and the member would reject it.
+	largeAppend = 64 << 10
+)
 
 // pipeline posts messages one by one. Its goroutines end when the queue is empty.
 type pipeline struct {
@@ -26,6 +31,7 @@ type pipeline struct {
 	mu struct {
 		sync.Mutex
 		workers int
+		large   bool // a large append is being posted
 	}
 }
 
@@ -63,19 +69,25 @@ func (p *pipeline) close() { p.link.lost(len(p.queue.close())) }
 // errPausing is returned for a message that is dropped during the backoff after a failed post.
 var errPausing = errors.New("the peer has refused the message before")
 
-// routinePost posts until the queue is empty.
+// next returns the next message for a worker, which has finished the previous one. If there is none, the worker must
+// end. send counts the workers under the same lock, so that the last worker leaves no message behind.
+func (p *pipeline) next(previous item) (item, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.large = p.mu.large && !isLargeAppend(previous)
+	it, ok := p.queue.takeOne(p.mu.large)
+	if !ok {
+		p.mu.workers--
+	}
+	p.mu.large = p.mu.large || isLargeAppend(it)
+	return it, ok
+}
+
+func isLargeAppend(it item) bool { return it.size > largeAppend && it.m.GetType() == raftpb.MsgApp }
+
+// routinePost posts until no message is left for it.
 func (p *pipeline) routinePost() {
-	for {
-		// send counts the workers under the same lock, so that the last worker leaves no
-		// message behind.
-		p.mu.Lock()
-		it, ok := p.queue.takeOne()
-		if !ok {
-			p.mu.workers--
-			p.mu.Unlock()
-			return
-		}
-		p.mu.Unlock()
+	for it, ok := p.next(item{}); ok; it, ok = p.next(it) {
 		if err := p.tryPost(it.m); err != nil {
 			p.link.lost(1)
 			if errors.Is(err, errRemoved) {

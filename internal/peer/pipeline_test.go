@@ -22,3 +22,27 @@ func TestPipeline_KeepsOnlyTheNewestHeartbeat(t *testing.T) {
 		require.EqualValues(t, 99, waiting[0].m.GetCommit())
 	}
 }
+
+func TestPipeline_PostsNoAppendBesideALargeOne(t *testing.T) {
+	p := &pipeline{queue: newQueue(pipelineMessages, queueBytes)}
+	p.mu.workers = pipelineWorkers // the test takes their part
+	appendOf := func(bytes int) *raftpb.Message {
+		return &raftpb.Message{Type: raftpb.MsgApp.Enum(), Entries: []*raftpb.Entry{{Data: make([]byte, bytes)}}}
+	}
+	large, second, small, heartbeat := appendOf(largeAppend), appendOf(largeAppend), appendOf(1), beat(1, 2, 0)
+	for _, m := range []*raftpb.Message{large, second, small, heartbeat, small} {
+		require.True(t, p.send(m))
+	}
+	take := func(previous item, want *raftpb.Message) item {
+		t.Helper()
+		it, _ := p.next(previous)
+		require.Same(t, want, it.m)
+		return it
+	}
+	posted := take(item{}, large)
+	take(take(item{}, heartbeat), nil)
+	posted = take(posted, second)
+	take(item{}, nil)
+	take(posted, small)
+	take(item{}, small)
+}

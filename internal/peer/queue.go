@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"slices"
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -145,15 +146,15 @@ func (q *queue) isClosed() bool {
 	return q.mu.closed
 }
 
-// takeOne returns the first queued message.
-func (q *queue) takeOne() (item, bool) {
+// takeOne returns the first queued message. If skipAppends is set, it returns the first one that is no append.
+func (q *queue) takeOne(skipAppends bool) (item, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.mu.items) == 0 {
-		return item{}, false
+	for i, it := range q.mu.items {
+		if !skipAppends || it.m.GetType() != raftpb.MsgApp {
+			q.mu.items = slices.Delete(q.mu.items, i, i+1)
+			return it, true
+		}
 	}
-	first := q.mu.items[0]
-	q.mu.items[0] = item{}
-	q.mu.items = q.mu.items[1:]
-	return first, true
+	return item{}, false
 }
