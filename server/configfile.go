@@ -75,17 +75,35 @@ func (f *configFile) read() error {
 		return err
 	}
 	documents := yaml.NewDecoder(bytes.NewReader(joinSurrogates(data)))
-	var document, next yaml.Node
+	var document yaml.Node
 	if err := documents.Decode(&document); errors.Is(err, io.EOF) {
 		f.warnings = append(f.warnings, fmt.Sprintf("%s has no settings: all are at their default", f.path))
 		return nil
 	} else if err != nil {
 		return explain(data, err)
 	}
-	if err := documents.Decode(&next); !errors.Is(err, io.EOF) {
+	switch empty, more := isNull(document.Content[0]), hasContent(documents); {
+	case empty && more: // the member would start without its data directory and without TLS
+		return errors.New(`the first YAML document is empty, and only that one is read; remove the lines "---" before the settings`)
+	case empty:
+		f.warnings = append(f.warnings, fmt.Sprintf("%s has no settings: all are at their default", f.path))
+	case more:
 		f.warnings = append(f.warnings, fmt.Sprintf("%s has more than one document; only the first one is read", f.path))
 	}
 	return f.section("", &document)
+}
+
+// hasContent reports whether any of the remaining documents is invalid or not empty.
+func hasContent(documents *yaml.Decoder) bool {
+	for {
+		var next yaml.Node
+		if err := documents.Decode(&next); err != nil {
+			return !errors.Is(err, io.EOF)
+		}
+		if !isNull(next.Content[0]) {
+			return true
+		}
+	}
 }
 
 // section reads the settings of a mapping. Their keys begin with prefix.
@@ -283,6 +301,8 @@ func explain(data []byte, err error) error {
 		return fmt.Errorf("neither YAML nor JSON: %w", err)
 	case strings.HasPrefix(at.Message, "unknown anchor"): // the name in the message may be a password
 		return fmt.Errorf("line %d: unknown anchor; text that begins with * needs quotes", at.Mark.Line)
+	case strings.Contains(at.Message, "incompatible YAML document"):
+		return fmt.Errorf("line %d: only YAML 1.1 can be named; remove the directive %%YAML", max(at.Mark.Line, 1))
 	case at.Mark.Line == 0:
 		return fmt.Errorf("neither YAML nor JSON: %s", at.Message)
 	case at.ContextMark.Line != 0 && at.ContextMark.Line != at.Mark.Line: // such as a quote that is never closed

@@ -117,6 +117,27 @@ func TestConfigFile_DoubtfulSettingsAreWarnedOf(t *testing.T) {
 	require.Equal(t, []string{path + " has no settings: all are at their default"}, warnings)
 }
 
+func TestConfigFile_ReadsOnlyTheFirstDocument(t *testing.T) {
+	for content, want := range map[string]string{
+		"---\nname: a\n---\n# end\n---\n": "",
+		"name: a\n---\n---\nname: b\n":    "has more than one document",
+		"name: a\n---\n[\n":               "has more than one document",
+	} {
+		c, _, warnings, err := fromFile(t, content)
+		require.NoError(t, err)
+		require.Equal(t, "a", c.Name)
+		require.Equal(t, want != "", len(warnings) > 0, content)
+		require.Contains(t, strings.Join(warnings, "\n"), want)
+	}
+	_, path, warnings, err := fromFile(t, "---\n# nothing\n")
+	require.NoError(t, err)
+	require.Equal(t, []string{path + " has no settings: all are at their default"}, warnings)
+	_, _, _, err = fromFile(t, "---\n# header\n---\nname: a\n")
+	require.ErrorContains(t, err, "the first YAML document is empty")
+	_, _, _, err = fromFile(t, "%YAML 1.2\n---\nname: a\n")
+	require.ErrorContains(t, err, "line 1: only YAML 1.1 can be named")
+}
+
 func TestConfigFile_ObjectAsASection(t *testing.T) {
 	for _, content := range []string{"log-rotation-config-json: {\"maxsize\": 5}\n", "log-rotation-config-json:\n  maxsize: 5\n", "log-rotation-config-json: '{\"maxsize\":5}'\n"} {
 		c, _, _, err := fromFile(t, content)
