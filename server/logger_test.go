@@ -94,6 +94,22 @@ func TestLogRotation_KeepsFilesWithinTheLimits(t *testing.T) {
 	}))
 }
 
+func TestLogRotation_KeepsOldFilesForAHugeAge(t *testing.T) {
+	dir := t.TempDir()
+	old := func(year int) string { return fmt.Sprintf("%s/etcd-%d-01-01T00-00-00.000.log", dir, year) }
+	for _, year := range []int{2000, 2001} {
+		require.NoError(t, os.WriteFile(old(year), nil, 0o600))
+	}
+	c := &Config{LogRotationJSON: `{"maxsize": 9999999999999, "maxage": 999999, "maxbackups": 1, "compress": true}`}
+	file, err := c.openRotated(dir + "/etcd.log")
+	require.NoError(t, err)
+	_, err = file.Write([]byte("line\n"))
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { _, err := os.Stat(old(2001)); return err != nil }, time.Minute, time.Millisecond)
+	require.FileExists(t, old(2001)+".gz")
+	require.NoFileExists(t, old(2000))
+}
+
 func TestLogRotation_NeedsOneFile(t *testing.T) {
 	for _, outputs := range []string{"stderr", "a.log,b.log", "systemd/journal"} {
 		c, _, err := Parse([]string{"--enable-log-rotation", "--log-outputs=" + outputs, "--log-rotation-config-json=5"}, nil, nil)

@@ -13,6 +13,12 @@ import (
 // defaultRotation is the default of --log-rotation-config-json.
 const defaultRotation = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
 
+// Larger settings count as these, because they would overflow in the library. It would then delete all old files, or write no line.
+const (
+	mostRotation     = 1 << 30 // megabytes, or files
+	mostRotationDays = 100_000
+)
+
 // rotation is the value of --log-rotation-config-json.
 type rotation struct {
 	MaxSize    uint `json:"maxsize"`    // MB; 0 means 100
@@ -70,6 +76,7 @@ func (c *Config) openRotated(path string) (zapcore.WriteSyncer, error) {
 		return nil, err
 	}
 	return zapcore.AddSync(&lumberjack.Logger{
-		Filename: path, MaxSize: int(r.MaxSize), MaxAge: int(r.MaxAge), MaxBackups: int(r.MaxBackups), LocalTime: r.LocalTime, Compress: r.Compress,
+		Filename: path, LocalTime: r.LocalTime, Compress: r.Compress,
+		MaxSize: int(min(r.MaxSize, mostRotation)), MaxAge: int(min(r.MaxAge, mostRotationDays)), MaxBackups: int(min(r.MaxBackups, mostRotation)),
 	}), nil
 }

@@ -3,6 +3,8 @@ package main
 
 import (
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"etcd.alt/internal/signals"
@@ -10,6 +12,7 @@ import (
 )
 
 func main() {
+	signal.Ignore(syscall.SIGPIPE) // otherwise a log line ends the process if the reader of stderr or stdout has gone
 	// A program that has failed must exit although its stderr is blocked, so that a supervisor can restart it.
 	stderr := &signals.Writer{To: os.Stderr, Grace: 2 * time.Second}
 	if len(os.Args) > 1 && isProxy(os.Args[1]) {

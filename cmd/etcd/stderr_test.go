@@ -48,3 +48,11 @@ func TestProgram_ExitsAfterAnErrorAlthoughStderrIsBlocked(t *testing.T) {
 		})
 	}
 }
+
+func TestProgram_SurvivesAClosedStderr(t *testing.T) {
+	reader, writer, err := os.Pipe()
+	require.NoError(t, err)
+	defer writer.Close()
+	require.NoError(t, reader.Close())
+	require.Equal(t, 2, exitStatus(t, "--nonsense", writer))
+}
