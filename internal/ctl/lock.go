@@ -92,8 +92,8 @@ func (t *tool) runLocked(ctx context.Context, s *concurrency.Session, m *concurr
 	return statusOf(t.supervise(cmd, left, signals, s.Done())) // ctx does not show the loss after a signal has ended it
 }
 
-// supervise passes signals on to a running command, sends SIGTERM when lost is closed, and returns the result of Cmd.Wait. If the
-// command fails after a signal, supervise also ends its orphans: a shell leaves its current command running.
+// supervise passes signals on to a running command, sends SIGTERM when lost is closed, and returns the result of Cmd.Wait. If a
+// signal kills the command, or it fails after one, supervise also ends its orphans: a shell leaves its current command running.
 func (t *tool) supervise(cmd *exec.Cmd, left *orphans, signals chan os.Signal, lost <-chan struct{}) error {
 	pid, ended := cmd.Process.Pid, make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
@@ -101,7 +101,7 @@ func (t *tool) supervise(cmd *exec.Cmd, left *orphans, signals chan os.Signal, l
 		var got os.Signal
 		select {
 		case err := <-ended:
-			if lost == nil || err != nil && (signalled || hasSignal(signals)) {
+			if _, killed := killedBy(err); killed || lost == nil || err != nil && (signalled || hasSignal(signals)) {
 				left.end(pid, signals)
 			}
 			return err
@@ -148,12 +148,21 @@ func statusOf(err error) error {
 	if err == nil { // a failed release must not replace this status: a script would run the command again
 		return &failure{status: 0}
 	}
-	exit, ok := errors.AsType[*exec.ExitError](err)
-	if !ok {
-		return err
+	if by, killed := killedBy(err); killed {
+		return &failure{status: 128 + int(by)}
 	}
-	if w, ok := exit.Sys().(syscall.WaitStatus); ok && w.Signaled() {
-		return &failure{status: 128 + int(w.Signal())}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return &failure{status: exit.ExitCode()}
 	}
-	return &failure{status: exit.ExitCode()}
+	return err
+}
+
+// killedBy reports whether the result of Cmd.Wait means that a signal has ended the command, and returns that signal.
+func killedBy(err error) (syscall.Signal, bool) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		if w, ok := exit.Sys().(syscall.WaitStatus); ok && w.Signaled() {
+			return w.Signal(), true
+		}
+	}
+	return 0, false
 }
