@@ -94,9 +94,11 @@ func (t *tool) checkTarget(path string) error {
 	if !info.Mode().IsRegular() {
 		return errors.New("it is not a regular file")
 	}
-	if stdout, ok := t.stdout.(*os.File); ok {
-		if redirected, err := stdout.Stat(); err == nil && os.SameFile(info, redirected) {
-			return errors.New("a snapshot cannot be written to stdout")
+	for _, stream := range []any{t.stdout, t.stderr} {
+		if file, ok := stream.(*os.File); ok {
+			if redirected, err := file.Stat(); err == nil && os.SameFile(info, redirected) {
+				return errors.New("a snapshot cannot be written to stdout or stderr")
+			}
 		}
 	}
 	return nil

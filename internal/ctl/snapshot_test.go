@@ -110,4 +110,5 @@ func TestSnapshotSave_ReplacesNoLinkToStdout(t *testing.T) {
 	link := filepath.Join(t.TempDir(), "stdout")
 	require.NoError(t, os.Symlink(stdout.Name(), link))
 	require.ErrorContains(t, (&tool{stdout: stdout}).saveSnapshot(t.Context(), link), "cannot be written to stdout")
+	require.ErrorContains(t, (&tool{stderr: stdout}).saveSnapshot(t.Context(), link), "or stderr")
 }
