@@ -14,7 +14,7 @@ func (t *tool) alarmCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use:   "list",
 		Short: "List the active alarms",
-		Args:  cobra.NoArgs,
+		Args:  refuseArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return t.run(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				res, err := c.AlarmList(ctx)
@@ -28,7 +28,7 @@ func (t *tool) alarmCommand() *cobra.Command {
 	disarm := &cobra.Command{
 		Use:   "disarm",
 		Short: "Disarm all alarms",
-		Args:  cobra.NoArgs,
+		Args:  refuseArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return t.run(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				ended, err := disarmAll(ctx, c)

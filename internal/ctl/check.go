@@ -54,17 +54,21 @@ func (t *tool) checkCommand() *cobra.Command {
 	return group("check", "Commands that measure a cluster", t.checkPerfCommand(), t.checkScaleCommand())
 }
 
+func unknownLoad(name string) error {
+	return &failure{exitFormat, fmt.Errorf("unknown load %q: expected s, m, l or xl", name)}
+}
+
 func (t *tool) checkPerfCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "perf [options]",
 		Short: "Write at a fixed rate for 60 s, and check throughput and latency",
-		Args:  cobra.NoArgs,
+		Args:  t.ignoreArguments,
 	}
 	flags := newCheckFlags(cmd, "/etcdctl-check-perf/")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		load, ok := perfLoads[strings.ToLower(flags.load)]
 		if !ok {
-			return badArguments("unknown load %q: expected s, m, l or xl", flags.load)
+			return unknownLoad(flags.load)
 		}
 		load.lasts, load.keySize, load.patience = perfTime, 256, t.global.commandTimeout
 		return t.check(cmd.Context(), flags, func(ctx context.Context, c *client.Client) error {
@@ -83,13 +87,13 @@ func (t *tool) checkScaleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "datascale [options]",
 		Short: "Write many keys, and measure the memory that the member uses for them",
-		Args:  cobra.NoArgs,
+		Args:  t.ignoreArguments,
 	}
 	flags := newCheckFlags(cmd, "/etcdctl-check-datascale/")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		load, ok := scaleLoads[strings.ToLower(flags.load)]
 		if !ok {
-			return badArguments("unknown load %q: expected s, m, l or xl", flags.load)
+			return unknownLoad(flags.load)
 		}
 		load.keySize, load.patience = 32, t.global.commandTimeout
 		return t.check(cmd.Context(), flags, func(ctx context.Context, c *client.Client) error {

@@ -15,7 +15,7 @@ func (t *tool) hashCommand(cluster *bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "hashkv",
 		Short: "Print the hash of each endpoint's keys",
-		Args:  cobra.NoArgs,
+		Args:  t.ignoreArguments,
 	}
 	rev := cmd.Flags().Int64("rev", 0, "highest revision to hash (0: all)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -30,7 +30,7 @@ func (t *tool) healthCommand(cluster *bool) *cobra.Command {
 	return &cobra.Command{
 		Use:   "health",
 		Short: "Check each endpoint with a linearizable read, and list alarms",
-		Args:  cobra.NoArgs,
+		Args:  t.ignoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx := cmd.Context()
 			endpoints, err := t.every(ctx, *cluster)

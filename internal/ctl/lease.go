@@ -226,7 +226,7 @@ func (t *tool) leaseListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List the leases",
-		Args:  cobra.NoArgs,
+		Args:  t.ignoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return t.run(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				res, err := c.Leases(ctx)

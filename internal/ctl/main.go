@@ -153,6 +153,23 @@ func badArguments(format string, a ...any) error {
 	return &failure{exitArguments, fmt.Errorf(format, a...)}
 }
 
+// ignoreArguments is the cobra.PositionalArgs of commands for which upstream ignores arguments, as in "--cluster true".
+// The warning omits them, because one may be a misplaced password.
+func (t *tool) ignoreArguments(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		t.log.Warn("ignoring arguments; the command takes only options", zap.String("command", cmd.CommandPath()), zap.Int("arguments", len(args)))
+	}
+	return nil
+}
+
+// refuseArguments is the cobra.PositionalArgs of commands for which upstream refuses arguments.
+func refuseArguments(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return badArguments("%s accepts no arguments", cmd.CommandPath())
+	}
+	return nil
+}
+
 func badInput(format string, a ...any) error { return &failure{exitInput, fmt.Errorf(format, a...)} }
 
 // usageError is an error in the command line.

@@ -34,7 +34,7 @@ func parseMemberID(args []string) (uint64, error) {
 }
 
 func (t *tool) memberListCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list [options]", Short: "List the members", Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: "list [options]", Short: "List the members", Args: t.ignoreArguments}
 	consistency := cmd.Flags().String("consistency", "l", "l (linearizable) or s (serializable: from one member, may be old)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var options []client.OpOption

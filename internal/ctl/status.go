@@ -16,7 +16,7 @@ func (t *tool) statusCommand(cluster *bool) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Print the status of each endpoint",
-		Args:  cobra.NoArgs,
+		Args:  t.ignoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, failed, err := askAll(cmd.Context(), t, *cluster, "status", func(ctx context.Context, c *client.Client, e string) (*client.StatusResponse, error) {
 				return c.Status(ctx, e)

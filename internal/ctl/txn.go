@@ -51,7 +51,7 @@ otherwise.
 Comparisons have one of the targets value, version, create and mod (the revisions),
 and lease (in hexadecimal), and one of =, !=, < and >. Operations have the form of the
 commands get, put and del.`,
-		Args: cobra.NoArgs,
+		Args: refuseArguments,
 	}
 	interactive := cmd.Flags().BoolP("interactive", "i", false, "ask for the three parts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

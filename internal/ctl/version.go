@@ -12,7 +12,7 @@ func (t *tool) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version of etcdctl",
-		Args:  cobra.NoArgs,
+		Args:  t.ignoreArguments,
 		RunE: func(*cobra.Command, []string) error {
 			_, err := fmt.Fprint(t.stdout, version.Tool("etcdctl"))
 			return err
