@@ -261,6 +261,8 @@ func TestNamespace_IsTheWholeForClients(t *testing.T) {
 	require.Equal(t, won.Leader.Key, leader.Kv.Key)
 	require.NoError(t, r.conn.Invoke(r.ctx, "/v3electionpb.Election/Resign", &electionpb.ResignRequest{Leader: won.Leader}, &electionpb.ResignResponse{}))
 
+	keyless := &electionpb.ProclaimRequest{Leader: &electionpb.LeaderKey{Name: []byte("e")}}
+	require.ErrorContains(t, r.conn.Invoke(r.ctx, "/v3electionpb.Election/Proclaim", keyless, &electionpb.ProclaimResponse{}), "key is not provided")
 	_, err = inside.Put(r.ctx, "", "v")
 	require.ErrorIs(t, err, errs.EmptyKey)
 	_, err = inside.Delete(r.ctx, "", client.WithFromKey())

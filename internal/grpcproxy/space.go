@@ -193,9 +193,9 @@ func (s space) fromLease(r *etcdserverpb.LeaseTimeToLiveResponse) {
 	r.Keys = kept
 }
 
-// leader renames the key of an election's leader.
+// leader renames the key of an election's leader. An empty key stays empty, so that the member rejects it.
 func (s space) leader(l *electionpb.LeaderKey, rename func([]byte) []byte) {
-	if l != nil {
+	if l != nil && len(l.Key) > 0 {
 		l.Name, l.Key = rename(l.Name), rename(l.Key)
 	}
 }
