@@ -3,6 +3,7 @@ package caller
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -128,9 +129,10 @@ const (
 	firstPause, maxPause = 50 * time.Millisecond, 2 * time.Second
 )
 
-// routineConnect keeps a connection to a server until ctx ends. It logs the start and the end of each outage.
+// routineConnect keeps a connection to a server until ctx ends. It logs the start and the end of each outage, and
+// its first TLS error: a server that restarts with a wrong certificate refuses connections at first.
 func (s *Set) routineConnect(ctx context.Context, t Target) {
-	logger, down := s.logger.With(zap.String("endpoint", t.Address)), false
+	logger, down, saidTLS := s.logger.With(zap.String("endpoint", t.Address)), false, false
 	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, maxPause) {
 		began := time.Now()
 		greeted := false
@@ -148,17 +150,24 @@ func (s *Set) routineConnect(ctx context.Context, t Target) {
 		}
 		switch {
 		case ctx.Err() != nil:
-		case greeted || down:
+		case greeted || down && (saidTLS || !isTLSError(err)):
 			logger.Debug("connection to a member has ended", zap.Error(err))
 		default:
 			logger.Warn("failed to connect to member", zap.Error(err))
-			down = true
+			down, saidTLS = true, isTLSError(err)
 		}
 		select {
 		case <-time.After(pause/2 + rand.N(pause)):
 		case <-ctx.Done():
 		}
 	}
+}
+
+// isTLSError reports whether the certificate of the server was refused, or the server has sent a TLS alert.
+func isTLSError(err error) bool {
+	_, refused := errors.AsType[*tls.CertificateVerificationError](err)
+	op, ok := errors.AsType[*net.OpError](err)
+	return refused || ok && op.Op == "remote error"
 }
 
 func (s *Set) dial(ctx context.Context, t Target) (net.Conn, error) {
