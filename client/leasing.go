@@ -110,13 +110,16 @@ type leased struct {
 // routineHold holds a lease, and replaces it when it is lost, until the client is closed or released.
 func (l *leasing) routineHold() {
 	defer close(l.done)
+	var said string // the last logged error; with authentication and no user, it is the same for ever
 	for pause := firstPause; l.ctx.Err() == nil; pause = min(2*pause, lastPause) {
 		began := time.Now()
-		if err := l.hold(l.ctx); err != nil && l.ctx.Err() == nil {
-			l.c.logger.Warn("no lease for cached keys; retrying", zap.Error(err))
-		}
+		err := l.hold(l.ctx)
 		if time.Since(began) > lifeOf(l.ttl) {
-			pause = firstPause
+			pause, said = firstPause, ""
+		}
+		if err != nil && l.ctx.Err() == nil && err.Error() != said {
+			said = err.Error()
+			l.c.logger.Warn("no lease for cached keys; retrying", zap.Error(err))
 		}
 		select {
 		case <-time.After(pause):

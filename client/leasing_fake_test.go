@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
@@ -74,6 +76,17 @@ func TestLeasing_RepeatsAnUnansweredGrant(t *testing.T) {
 		c.leases.mu.Lock()
 		defer c.leases.mu.Unlock()
 		require.EqualValues(t, 1, c.leases.mu.lease)
+	})
+}
+
+func TestLeasing_LogsALastingErrorOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startNear(t, func(*received) error { return errs.UserEmpty })
+		core, logs := observer.New(zap.WarnLevel)
+		_, release := connectTo(t, Config{Endpoints: []string{f.address}, Logger: zap.New(core)}).LeasingFor("leases/", 60)
+		defer release()
+		time.Sleep(10 * lastPause)
+		require.Equal(t, 1, logs.FilterMessageSnippet("no lease for cached keys").Len())
 	})
 }
 
