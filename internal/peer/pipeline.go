@@ -41,10 +41,11 @@ func newPipeline(l *link) *pipeline {
 
 // send queues the message, and returns false if there is no room.
 //
-// A heartbeat replaces a waiting one, and so does its response. Each post takes a round trip, so on a long link
-// heartbeats would otherwise fill the queue, and delay or displace the entries for a member that joins.
+// A heartbeat replaces a waiting one, and so do its response and an empty append. Each post takes a round trip, so on a long link
+// they would otherwise fill the queue, and delay or displace the entries for a member that joins.
 func (p *pipeline) send(m *raftpb.Message) bool {
-	if t := m.GetType(); (t == raftpb.MsgHeartbeat || t == raftpb.MsgHeartbeatResp) && p.queue.replace(m) {
+	t := m.GetType()
+	if periodic := t == raftpb.MsgHeartbeat || t == raftpb.MsgHeartbeatResp || t == raftpb.MsgApp && len(m.Entries) == 0; periodic && p.queue.replace(m) {
 		return true
 	}
 	if !p.queue.push(m) {

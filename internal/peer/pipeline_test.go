@@ -7,18 +7,19 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-func TestPipeline_KeepsOnlyTheNewestHeartbeat(t *testing.T) {
-	for _, typ := range []raftpb.MessageType{raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp} {
+func TestPipeline_KeepsOnlyTheNewestPeriodicMessage(t *testing.T) {
+	for _, typ := range []raftpb.MessageType{raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgApp} {
 		p := &pipeline{queue: newQueue(pipelineMessages, queueBytes)}
 		p.mu.workers = pipelineWorkers // all are busy
 		for i := range uint64(100) {
 			require.True(t, p.send(&raftpb.Message{Type: &typ, Commit: &i}))
 		}
 		for range 2 {
-			require.True(t, p.send(&raftpb.Message{Type: raftpb.MsgApp.Enum()}))
+			require.True(t, p.send(&raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(uint64(7)), Entries: []*raftpb.Entry{{}}}))
+			require.True(t, p.send(&raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(uint64(7))}))
 		}
 		waiting := p.queue.close()
-		require.Len(t, waiting, 3)
+		require.Len(t, waiting, 4)
 		require.EqualValues(t, 99, waiting[0].m.GetCommit())
 	}
 }

@@ -78,13 +78,13 @@ func (q *queue) push(m *raftpb.Message) bool {
 	return ok
 }
 
-// replace puts m in the place of the first waiting message of its type, and reports whether there was one. It is for
-// messages without entries, which all have about the same cost.
+// replace puts m, which has no entries, in the place of the first waiting message that it supersedes. That one has no entries
+// either, and the same type and index. replace reports whether there was one.
 func (q *queue) replace(m *raftpb.Message) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for i := range q.mu.items {
-		if it := &q.mu.items[i]; it.m.GetType() == m.GetType() && !q.mu.closed {
+		if it := &q.mu.items[i]; it.m.GetType() == m.GetType() && it.m.GetIndex() == m.GetIndex() && len(it.m.Entries) == 0 && !q.mu.closed {
 			it.m = m
 			return true
 		}
