@@ -114,6 +114,9 @@ type Server struct {
 	services  map[string]bool
 	web       *webServer // nil without Options.Web
 
+	accepting     context.Context // ends with StopAccepting
+	stopAccepting context.CancelFunc
+
 	wg     sync.WaitGroup // all goroutines of the engine
 	shards atomic.Uint32  // connections so far
 
@@ -154,6 +157,7 @@ func NewServer(o Options) (*Server, error) {
 		s.byPath[m.Path] = e
 		s.services[m.Path[1:slash]] = true
 	}
+	s.accepting, s.stopAccepting = context.WithCancel(context.Background())
 	s.mu.listeners = map[net.Listener]bool{}
 	s.mu.conns = map[*Conn]bool{}
 	s.mu.locals = map[*Conn]bool{}
@@ -305,6 +309,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // StopAccepting does the first step of Shutdown, and does not wait: it closes the listeners and the idle connections of
 // HTTP/1.1, and sends GOAWAY on the others. Calls that have begun go on.
 func (s *Server) StopAccepting() {
+	s.stopAccepting()
 	s.mu.Lock()
 	s.mu.draining = true
 	for l := range s.mu.listeners {

@@ -272,6 +272,14 @@ func Waited(r *http.Request) time.Duration {
 	return time.Duration(call.conn.s.now() - call.began)
 }
 
+// Accepting returns a context that ends when StopAccepting is called on the server that has received r.
+func Accepting(r *http.Request) context.Context {
+	if s, ok := r.Context().Value(serverKey{}).(*Server); ok {
+		return s.accepting
+	}
+	return context.Background()
+}
+
 // request creates the http.Request of a call.
 func (w *webServer) request(call *Call, u *url.URL) *http.Request {
 	c, h := call.conn, call.h

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"etcd.alt/api/errs"
+	"etcd.alt/internal/rpc"
 )
 
 // bearer is the WebSocket subprotocol for a token: "Bearer, <token>". Browsers cannot set an
@@ -53,10 +56,13 @@ func (g *gateway) serveSocket(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	body, frames := io.Pipe()
+	// Like an idle connection, a socket without a request must not delay a stop.
+	used := context.AfterFunc(rpc.Accepting(r), func() { _ = frames.CloseWithError(errs.Stopped) })
+	defer used()
 	read := make(chan struct{})
 	go func() {
 		defer close(read)
-		routineFrames(ctx, conn, frames)
+		routineFrames(ctx, conn, frames, used)
 		cancel() // when the client closes the socket, the call ends
 		// A plain end of the body would count as an empty request, and the call would run.
 		_ = frames.CloseWithError(io.ErrUnexpectedEOF)
@@ -120,13 +126,14 @@ func bearerToken(r *http.Request) string {
 }
 
 // routineFrames writes all received messages to the body. Messages after the end of the call are read and dropped,
-// so that the closing handshake is received.
-func routineFrames(ctx context.Context, conn *websocket.Conn, to io.Writer) {
+// so that the closing handshake is received. It calls used when a message begins.
+func routineFrames(ctx context.Context, conn *websocket.Conn, to io.Writer, used func() bool) {
 	for {
 		_, message, err := conn.Reader(ctx)
 		if err != nil {
 			return
 		}
+		used()
 		for last := false; !last; {
 			piece, err := io.ReadAll(io.LimitReader(message, maxPiece))
 			if err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/internal/rpc"
+	"etcd.alt/test/member"
 )
 
 func TestWebSocket(t *testing.T) {
@@ -140,6 +141,40 @@ func TestWebSocket_RunsNoCallWithoutARequest(t *testing.T) {
 		<-served
 	}
 	require.Zero(t, calls.Load())
+}
+
+func TestWebSocket_EndsAtAStopUnlessItsRequestHasBegun(t *testing.T) {
+	s, err := rpc.NewServer(rpc.Options{Web: newGateway(1 << 10), Methods: []rpc.Method{
+		{Path: "/etcdserverpb.Maintenance/Status", Inline: func(c *rpc.Call) { c.Reply(&etcdserverpb.StatusResponse{Version: "answered"}) }},
+	}})
+	require.NoError(t, err)
+	l, err := member.Listen()
+	require.NoError(t, err)
+	go s.Serve(l)
+	defer s.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	open := func() *websocket.Conn {
+		c, _, err := websocket.Dial(ctx, "ws://"+l.Addr().String()+"/v3/maintenance/status", nil)
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = c.CloseNow() })
+		return c
+	}
+	idle, begun := open(), open()
+	require.NoError(t, begun.Write(ctx, websocket.MessageText, []byte("{")))
+	answer := make(chan string, 1)
+	go func() {
+		_, line, _ := begun.Read(ctx) // after an error, the line is empty
+		answer <- string(line)
+	}()
+	require.NoError(t, begun.Ping(ctx)) // the pong shows that the member has read the first message
+
+	s.StopAccepting()
+	_, line, err := idle.Read(ctx)
+	require.NoError(t, err)
+	require.Contains(t, string(line), "etcdserver: server stopped")
+	require.NoError(t, begun.Write(ctx, websocket.MessageText, []byte("}")))
+	require.Contains(t, <-answer, "answered")
 }
 
 // socketPair returns both ends of a WebSocket.
