@@ -44,11 +44,15 @@ func newPipeline(l *link) *pipeline {
 // A heartbeat replaces a waiting one, and so do its response and an empty append. Each post takes a round trip, so on a long link
 // they would otherwise fill the queue, and delay or displace the entries for a member that joins.
 func (p *pipeline) send(m *raftpb.Message) bool {
-	t := m.GetType()
-	if periodic := t == raftpb.MsgHeartbeat || t == raftpb.MsgHeartbeatResp || t == raftpb.MsgApp && len(m.Entries) == 0; periodic && p.queue.replace(m) {
+	heartbeat := m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgHeartbeatResp
+	if (heartbeat || m.GetType() == raftpb.MsgApp && len(m.Entries) == 0) && p.queue.replace(m) {
 		return true
 	}
-	if !p.queue.push(m) {
+	room := pipelineMessages
+	if heartbeat { // appends that wait for a large one must not cost the leader its quorum
+		room += pipelineWorkers
+	}
+	if !p.queue.pushWithin(m, room) {
 		return false
 	}
 	p.mu.Lock()

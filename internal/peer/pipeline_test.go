@@ -47,3 +47,12 @@ func TestPipeline_PostsNoAppendBesideALargeOne(t *testing.T) {
 	take(posted, small)
 	take(item{}, small)
 }
+
+func TestPipeline_TakesAHeartbeatWhenAppendsFillIt(t *testing.T) {
+	p := &pipeline{queue: newQueue(pipelineMessages, queueBytes)}
+	p.mu.workers = pipelineWorkers // all are busy
+	for i := range uint64(pipelineMessages + 1) {
+		require.Equal(t, i < pipelineMessages, p.send(appOf(1, 2, 3, i, 1, 1)))
+	}
+	require.True(t, p.send(beat(1, 2, 0)))
+}

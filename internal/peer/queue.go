@@ -60,10 +60,13 @@ func newQueue(count, bytes int) *queue {
 
 // push appends the message and returns true, unless the queue is full or closed. An empty queue accepts a
 // message of any size.
-func (q *queue) push(m *raftpb.Message) bool {
+func (q *queue) push(m *raftpb.Message) bool { return q.pushWithin(m, q.maxCount) }
+
+// pushWithin is push with another limit of the number of messages.
+func (q *queue) pushWithin(m *raftpb.Message, maxCount int) bool {
 	size := cost(m)
 	q.mu.Lock()
-	ok := !q.mu.closed && q.mu.count < q.maxCount && (q.mu.count == 0 || q.mu.bytes+size <= q.maxBytes)
+	ok := !q.mu.closed && q.mu.count < maxCount && (q.mu.count == 0 || q.mu.bytes+size <= q.maxBytes)
 	first := false
 	if ok {
 		first = len(q.mu.items) == 0
