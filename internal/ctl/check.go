@@ -62,7 +62,7 @@ func (t *tool) checkPerfCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "perf [options]",
 		Short: "Write at a fixed rate for 60 s, and check throughput and latency",
-		Args:  t.ignoreArguments,
+		Args:  ignoreTrue,
 	}
 	flags := newCheckFlags(cmd, "/etcdctl-check-perf/")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -87,7 +87,7 @@ func (t *tool) checkScaleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "datascale [options]",
 		Short: "Write many keys, and measure the memory that the member uses for them",
-		Args:  t.ignoreArguments,
+		Args:  ignoreTrue,
 	}
 	flags := newCheckFlags(cmd, "/etcdctl-check-datascale/")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

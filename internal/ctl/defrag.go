@@ -14,7 +14,7 @@ func (t *tool) defragCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "defrag [options]",
 		Short: "Defragment the members of --endpoints, one after the other",
-		Args:  t.ignoreArguments,
+		Args:  ignoreTrue,
 	}
 	cluster := cmd.Flags().Bool("cluster", false, "all members of the cluster")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -153,11 +154,20 @@ func badArguments(format string, a ...any) error {
 	return &failure{exitArguments, fmt.Errorf(format, a...)}
 }
 
-// ignoreArguments is the cobra.PositionalArgs of commands for which upstream ignores arguments, as in "--cluster true".
+// ignoreArguments is the cobra.PositionalArgs of commands that only read, and for which upstream ignores arguments.
 // The warning omits them, because one may be a misplaced password.
 func (t *tool) ignoreArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		t.log.Warn("ignoring arguments; the command takes only options", zap.String("command", cmd.CommandPath()), zap.Int("arguments", len(args)))
+	}
+	return nil
+}
+
+// ignoreTrue is the cobra.PositionalArgs of commands that change something, and for which upstream ignores arguments. It accepts
+// "--cluster true" and empty arguments. With "--auto-compact false", the command would do the opposite.
+func ignoreTrue(cmd *cobra.Command, args []string) error {
+	if slices.ContainsFunc(args, func(a string) bool { return a != "" && a != "true" }) {
+		return badArguments("%s accepts no arguments; turn an option off with --option=false", cmd.CommandPath())
 	}
 	return nil
 }
