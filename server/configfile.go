@@ -76,17 +76,16 @@ func (f *configFile) read() error {
 	}
 	documents := yaml.NewDecoder(bytes.NewReader(joinSurrogates(data)))
 	var document yaml.Node
-	if err := documents.Decode(&document); errors.Is(err, io.EOF) {
-		f.warnings = append(f.warnings, fmt.Sprintf("%s has no settings: all are at their default", f.path))
-		return nil
-	} else if err != nil {
+	err = documents.Decode(&document)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return explain(data, err)
 	}
-	switch empty, more := isNull(document.Content[0]), hasContent(documents); {
+	switch empty, more := err != nil || isNull(document.Content[0]), err == nil && hasContent(documents); {
 	case empty && more: // the member would start without its data directory and without TLS
 		return errors.New(`the first YAML document is empty, and only that one is read; remove the lines "---" before the settings`)
 	case empty:
 		f.warnings = append(f.warnings, fmt.Sprintf("%s has no settings: all are at their default", f.path))
+		return nil
 	case more:
 		f.warnings = append(f.warnings, fmt.Sprintf("%s has more than one document; only the first one is read", f.path))
 	}
