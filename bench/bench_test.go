@@ -45,7 +45,11 @@ func TestStatus_HasMemory(t *testing.T) {
 func TestMachineTime_ExcludesIdle(t *testing.T) {
 	got, err := parseMachine([]byte("cpu  1 2 4 1000 2000 8 16 32 64 128\ncpu0 1 2 4\n"))
 	require.NoError(t, err)
-	require.Equal(t, 63*tick, got)
+	require.Equal(t, machineTime{busy: 63 * tick, idle: 3000 * tick, steal: 32 * tick}, got)
+
+	later := machineTime{busy: got.busy + 50*tick, idle: got.idle + 150*tick, steal: got.steal + 20*tick}
+	require.Equal(t, 10.0, later.stealPercent(got))
+	require.Zero(t, got.stealPercent(got))
 
 	_, err = parseMachine([]byte("intr 5\n"))
 	require.Error(t, err)

@@ -75,34 +75,40 @@ func parseStatus(b []byte) (memory, error) {
 	return m, nil
 }
 
-// machineCPU returns the CPU time of all processes on the machine.
-func machineCPU() (time.Duration, error) {
+// machineTime is the time of all processors since the machine started.
+type machineTime struct {
+	busy  time.Duration // of all processes, including steal
+	idle  time.Duration
+	steal time.Duration // in which the host ran something else although this machine had work
+}
+
+// stealPercent returns the share of the processor time since before that the host has taken, from 0 to 100.
+func (m machineTime) stealPercent(before machineTime) float64 {
+	all := m.busy + m.idle - before.busy - before.idle
+	return 100 * float64(m.steal-before.steal) / float64(max(all, tick))
+}
+
+// machineCPU returns the time of the machine's processors.
+func machineCPU() (machineTime, error) {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
-		return 0, err
+		return machineTime{}, err
 	}
 	return parseMachine(b)
 }
 
-// parseMachine parses the first line of /proc/stat. It includes steal time, in which another
-// machine had the processor. Guest time is part of user time.
-func parseMachine(b []byte) (time.Duration, error) {
+// parseMachine parses the first line of /proc/stat. Guest time is part of user time.
+func parseMachine(b []byte) (machineTime, error) {
 	line, _, _ := strings.Cut(string(b), "\n")
-	fields := strings.Fields(line)
-	if len(fields) < 9 || fields[0] != "cpu" {
-		return 0, fmt.Errorf("not /proc/stat: %q", line)
+	var user, nice, system, idle, iowait, irq, softirq, steal time.Duration // in ticks
+	if _, err := fmt.Sscanf(line, "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq, &steal); err != nil {
+		return machineTime{}, fmt.Errorf("not /proc/stat: %q: %w", line, err)
 	}
-	var ticks int64
-	for i, f := range fields[1:9] { // user nice system idle iowait irq softirq steal
-		n, err := strconv.ParseInt(f, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("not /proc/stat: %w", err)
-		}
-		if i != 3 && i != 4 {
-			ticks += n
-		}
-	}
-	return time.Duration(ticks) * tick, nil
+	return machineTime{
+		busy:  (user + nice + system + irq + softirq + steal) * tick,
+		idle:  (idle + iowait) * tick,
+		steal: steal * tick,
+	}, nil
 }
 
 // ownCPU returns the CPU time of this process and of its children that have ended, such as

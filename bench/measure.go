@@ -133,7 +133,7 @@ func (m *meter) quiet(ctx context.Context) {
 		before, err := machineCPU()
 		time.Sleep(look)
 		after, err2 := machineCPU()
-		if err != nil || err2 != nil || share(after-before, look) <= little {
+		if err != nil || err2 != nil || share(after.busy-before.busy, look) <= little {
 			return
 		}
 		m.patience -= look
@@ -162,6 +162,7 @@ func spentNow(s *server) (spent, error) {
 	if p.server, err = s.cpu(); err != nil {
 		return p, err
 	}
-	p.machine, err = machineCPU()
+	m, err := machineCPU()
+	p.machine = m.busy
 	return p, err
 }

@@ -76,6 +76,7 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		{ID: "steady-beyond", Name: "steady load: p99.9 beyond that sync, worst minute", Unit: "ms", Worst: true},
 		// A put may wait for several slow syncs, so each put is also measured without the time of the probe's slow syncs.
 		{ID: "steady-outside", Name: "steady load: p99.9 outside its slow syncs, worst minute", Unit: "ms", Worst: true},
+		{ID: "steady-steal", Name: "steady load: processor time taken by the host", Unit: "%"},
 	}
 	before, err := s.syncs(ctx)
 	if err != nil {
@@ -85,6 +86,10 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 	var allPuts, allOutside []time.Duration
 	for minute := range b.minutes {
 		began := time.Now()
+		cpuBefore, err := machineCPU()
+		if err != nil {
+			return results{}, err
+		}
 		puts, err := b.steadyMinute(ctx, d, all, minute)
 		if err != nil {
 			return results{}, err
@@ -106,6 +111,10 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		if err != nil {
 			return results{}, err
 		}
+		cpu, err := machineCPU()
+		if err != nil {
+			return results{}, err
+		}
 		longest := disk.longest()
 		slow := slices.DeleteFunc(disk, func(p period) bool { return p.length() <= slowSync })
 		var took, outside []time.Duration
@@ -114,12 +123,12 @@ func (b *suite) steady(ctx context.Context) (results, error) {
 		}
 		allPuts, allOutside = append(allPuts, took...), append(allOutside, outside...)
 		put, other := tailMillis(took), longest.length().Seconds()*1e3
-		v := append(use, put, quantile(before, now, 0.999)*1e3, quantile(before, now, 1)*1e3, other, max(put-other, 0), tailMillis(outside))
+		v := append(use, put, quantile(before, now, 0.999)*1e3, quantile(before, now, 1)*1e3, other, max(put-other, 0), tailMillis(outside), cpu.stealPercent(cpuBefore))
 		for i := range figures {
 			figures[i].Values, figures[i].Server = append(figures[i].Values, v[i]), s.Name
 		}
-		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms, of another file %.0f ms (second %.0f), p99.9 outside its slow syncs %.1f ms\n",
-			minute+1, v[0], v[1], v[2], v[3], v[4], v[5], v[6], longest.begin.Sub(began).Seconds(), v[8])
+		fmt.Fprintf(b.progress, "minute %d: %.0f MB, %.0f descriptors, %.0f MB on disk, p99.9 %.1f ms, of syncs up to %.0f ms, the longest sync up to %.0f ms, of another file %.0f ms (second %.0f), p99.9 outside its slow syncs %.1f ms, steal %.0f%%\n",
+			minute+1, v[0], v[1], v[2], v[3], v[4], v[5], v[6], longest.begin.Sub(began).Seconds(), v[8], v[9])
 		before = now
 		head, err := get(ctx, d.conns[0], &etcdserverpb.RangeRequest{Key: []byte{0}})
 		if err != nil {
