@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd.alt/internal/auth/token"
 	"etcd.alt/internal/cert"
 )
 
@@ -106,7 +107,7 @@ func (in *intake) take(i int, o origin, value string) bool {
 		err = s.value.Set(in.defaults[i])
 	}
 	if err != nil {
-		text := o.with(value) + ": " + err.Error()
+		text := o.with(token.Shown(value)) + ": " + err.Error()
 		if s.check.allowed != "" {
 			text += "; must be " + s.check.allowed
 		}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/base64"
 	"bytes"
 	"fmt"
 	"os"
@@ -66,6 +67,27 @@ func TestParse_AKeyInsteadOfItsPathIsNotPrinted(t *testing.T) {
 		name, _, _ := strings.Cut(variable, "=")
 		require.ErrorContains(t, err, name+": expected the path of a file")
 		require.NotContains(t, fmt.Sprint(c.changed(), warnings, err), "Xy7k")
+	}
+}
+
+func TestParse_AKeyInBase64IsNotPrinted(t *testing.T) {
+	key := base64.StdEncoding.EncodeToString([]byte("-----BEGIN PRIVATE KEY-----\nXy7k\n"))
+	c, warnings, err := Parse([]string{"--key-file", key}, nil, nil)
+	require.ErrorContains(t, err, "--key-file: expected the path of a file")
+	require.NotContains(t, fmt.Sprint(c.changed(), warnings, err), key)
+}
+
+func TestParse_ASecretInsteadOfItsPathIsNotPrinted(t *testing.T) {
+	const secret = "q8Zr/1mK+w0Yc3/Xv7TtNw=="
+	for _, args := range [][]string{
+		{"--auth-token=jwt,sign-method=HS256,priv-key=" + secret},
+		{"--auth-token=jwt,sign-method=HS256,priv-key=" + secret + ",unknown=1"},
+		{"--auth-token-type=jwt", "--auth-jwt-sign-method=HS256", "--auth-jwt-priv-key=" + secret},
+	} {
+		c, warnings, err := Parse(args, nil, nil)
+		printed := fmt.Sprint(c.changed(), warnings, err)
+		require.NotContains(t, printed, secret)
+		require.Contains(t, printed, "priv-key=(hidden")
 	}
 }
 

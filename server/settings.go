@@ -195,7 +195,7 @@ func authSettings(c *Config) []setting {
 		{name: "auth-token-type", help: "simple or jwt; with the three flags below an older spelling of --auth-token", value: (*text)(&c.olderToken.Type)},
 		{name: "auth-jwt-sign-method", help: "sign-method of --auth-token", value: (*text)(&c.olderToken.SignMethod)},
 		{name: "auth-jwt-pub-key", help: "pub-key of --auth-token", value: (*text)(&c.olderToken.PublicKey)},
-		{name: "auth-jwt-priv-key", help: "priv-key of --auth-token", value: (*text)(&c.olderToken.PrivateKey)},
+		{name: "auth-jwt-priv-key", help: "priv-key of --auth-token", value: (*secretPath)(&c.olderToken.PrivateKey)},
 	})
 }
 

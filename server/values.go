@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd.alt/internal/auth/token"
 	"etcd.alt/internal/cert"
 )
 
@@ -40,6 +41,12 @@ func (v *secret) String() string {
 	}
 	return hidden
 }
+
+// secretPath is the path of a secret. It is not printed if it may be the secret itself.
+type secretPath string
+
+func (v *secretPath) Set(s string) error { *v = secretPath(s); return nil }
+func (v *secretPath) String() string     { return token.ShownPath(string(*v)) }
 
 // login is the name of a user, or name:password. The password is not printed.
 type login string

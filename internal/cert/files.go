@@ -238,8 +238,14 @@ func CutShort(text []byte) bool {
 // ErrNotAPath is the error for a setting that has PEM text. The text may be a private key, and must not be printed.
 var ErrNotAPath = errors.New("expected the path of a file, not its PEM content")
 
-// IsPEM reports whether the value of a setting has PEM text.
-func IsPEM(value string) bool { return strings.Contains(value, "-----BEGIN") }
+// IsPEM reports whether the value of a setting has PEM text. The text may be in base64, as in a Secret of Kubernetes.
+func IsPEM(value string) bool { return strings.Contains(value, pemBegin) || strings.Contains(value, pemBeginBase64) }
+
+// PEM text begins with pemBegin, and its base64 with pemBeginBase64.
+const (
+	pemBegin       = "-----BEGIN"
+	pemBeginBase64 = "LS0tLS1CRUdJT"
+)
 
 func readFile(setting, path string, limit int64) ([]byte, error) {
 	if IsPEM(path) {

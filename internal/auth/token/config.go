@@ -181,12 +181,12 @@ func (c *Config) Set(spec string) error {
 	return err
 }
 
-// String implements flag.Value. It returns the text from which c was parsed.
+// String implements flag.Value. It returns the text from which c was parsed, after Shown.
 func (c *Config) String() string {
 	if c.text == "" {
 		return "simple"
 	}
-	return c.text
+	return Shown(c.text)
 }
 
 // Older has the flags that were used before --auth-token: --auth-token-type,

@@ -73,7 +73,7 @@ func publicKind(data []byte) string {
 // withoutBlock returns the error for a file in which no PEM block can be decoded.
 func withoutBlock(data []byte) error {
 	if cert.IsPEM(string(data)) {
-		return errors.New("its PEM block is incomplete, indented, or lacks a line end")
+		return errors.New("its PEM block is incomplete, indented or in base64, or lacks a line end")
 	}
 	return errors.New("there is no PEM block in it")
 }
@@ -232,7 +232,11 @@ func (c *Config) failure(option, path string) func(error) error {
 		if at, ok := errors.AsType[*os.PathError](err); ok {
 			err = at.Err
 		}
-		return fmt.Errorf("%s %s: %w", c.option(option), path, err)
+		shown := path
+		if namesSecret(option) {
+			shown = ShownPath(path)
+		}
+		return fmt.Errorf("%s %s: %w", c.option(option), shown, err)
 	}
 }
 
