@@ -25,6 +25,9 @@ type Options struct {
 	Files    int    // the approximate number of segments; 256 when 0
 	ReadOnly bool
 
+	// DeleteUnused makes Open delete the segments that a crash has left, although ReadOnly is set. That needs no free space.
+	DeleteUnused bool
+
 	// Unused, if set, is called when the last reader of a replaced segment has ended, so that a Rewrite can delete the file. It must not
 	// block.
 	Unused func()

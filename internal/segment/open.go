@@ -42,7 +42,7 @@ func (l *Log) Open(newest func(before int64) (Revision, bool, error)) error {
 		l.Counted()
 	}
 	l.publish(o.parts, 0, 0)
-	if l.o.ReadOnly {
+	if l.o.ReadOnly && !l.o.DeleteUnused {
 		l.waste.take()
 	}
 	if err := l.clean(nil); err != nil {

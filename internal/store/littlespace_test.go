@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -192,6 +193,37 @@ func TestOpen_DeletesUnfinishedSegmentsBeforeItWrites(t *testing.T) {
 	restarted, err := Open(Options{FS: after, Dir: testDir})
 	require.NoError(t, err)
 	require.Len(t, scan(t, restarted.Records(Revision{}, Revision{})), 10)
+	require.NoError(t, restarted.Close())
+}
+
+// A long read has kept replaced segments until the disk was full, and the member has failed.
+func TestOpen_DeletesReplacedSegmentsBeforeItWrites(t *testing.T) {
+	fs := disk.New()
+	s, err := Open(Options{FS: fs, Dir: testDir, SegmentBytes: 1_000_000, LittleSpace: func() bool { return true }, DisableAutomaticCompactions: true})
+	require.NoError(t, err)
+	defer s.Close()
+	scatterGarbage(t, s)
+	require.NoError(t, s.Flush())
+	before := fs.KillImage()
+	s.Reclaim()
+	require.NoError(t, s.tidy())
+	require.Less(t, s.records.Bytes(), int64(6_500_000))
+
+	after := fs.KillImage()
+	names, err := before.List(testDir)
+	require.NoError(t, err)
+	for _, name := range names {
+		if path := fs.PathJoin(testDir, name); strings.HasSuffix(name, segment.Suffix) {
+			if _, err := after.Stat(path); err != nil {
+				content, err := before.ReadFile(path)
+				require.NoError(t, errors.Join(err, after.WriteFile(path, content)))
+			}
+		}
+	}
+	after.SetCapacity(after.Used())
+	restarted, err := Open(Options{FS: after, Dir: testDir})
+	require.NoError(t, err)
+	require.Len(t, scan(t, restarted.Records(Revision{}, Revision{})), 60)
 	require.NoError(t, restarted.Close())
 }
 

@@ -77,7 +77,8 @@ type Options struct {
 	// background work starts except flushes.
 	DisableAutomaticCompactions bool
 
-	skipRecords bool // the segments are not opened; see Inspect
+	skipRecords  bool // the segments are not opened; see Inspect
+	deleteUnused bool // see removeReplaced
 }
 
 const (

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"strings"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"etcd.alt/internal/segment"
@@ -121,24 +119,6 @@ func (s *Store) flushRecords() error {
 		return nil
 	}
 	return s.records.Flush()
-}
-
-// removeUnfinished deletes the segments that a crash has left unfinished. They may have filled the disk, and the engine
-// needs space to open.
-func (s *Store) removeUnfinished() error {
-	names, _ := s.opts.FS.List(s.opts.Dir) // the directory may not exist yet; the engine reports other errors
-	names = slices.DeleteFunc(names, func(name string) bool { return !segment.IsUnfinished(name) })
-	if len(names) == 0 || s.opts.ReadOnly {
-		return nil
-	}
-	lock, err := pebble.LockDirectory(s.opts.Dir, s.opts.FS)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		err = errors.Join(err, s.opts.FS.Remove(s.opts.FS.PathJoin(s.opts.Dir, name)))
-	}
-	return errors.Join(err, lock.Close())
 }
 
 // openRecords opens the segments, and begins to move records of format 2 into them.

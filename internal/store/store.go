@@ -64,7 +64,8 @@ type Store struct {
 func Open(o Options) (*Store, error) {
 	s := &Store{opts: o.withDefaults(), merging: newScheduler()}
 	s.records = segment.New(segment.Options{
-		FS: s.opts.FS, Dir: s.opts.Dir, Bytes: s.opts.SegmentBytes, Files: s.opts.MaxOpenFiles / 4, ReadOnly: s.opts.ReadOnly,
+		FS: s.opts.FS, Dir: s.opts.Dir, Bytes: s.opts.SegmentBytes, Files: s.opts.MaxOpenFiles / 4,
+		ReadOnly: s.opts.ReadOnly, DeleteUnused: s.opts.deleteUnused,
 		Unused: s.tidying.wake, LittleSpace: s.littleSpace, Shared: s.opts.Shared, Stopping: s.tidying.stopping,
 	})
 	s.death.signal, s.failed = make(chan struct{}), make(chan struct{})
@@ -108,6 +109,7 @@ func (s *Store) open() error {
 	if err := s.removeUnfinished(); err != nil {
 		return err
 	}
+	s.removeReplaced()
 	db, err := pebble.Open(s.opts.Dir, s.engineOptions())
 	if err != nil {
 		return errors.Join(s.blame(err), s.checkOptions(), s.checkMarkers())
