@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +28,14 @@ func newCheckFlags(cmd *cobra.Command, prefix string) *checkFlags {
 	f.BoolVar(&c.autoCompact, "auto-compact", false, "compact the history afterwards")
 	f.BoolVar(&c.autoDefrag, "auto-defrag", false, "defragment the members of --endpoints afterwards")
 	return c
+}
+
+// checkArguments is ignoreTrue for the commands of check. With an unset variable, --auto-compact "$COMPACT" would delete the history.
+func checkArguments(cmd *cobra.Command, args []string) error {
+	if compacts, _ := cmd.Flags().GetBool("auto-compact"); compacts && slices.Contains(args, "") {
+		return badArguments("%s accepts no empty argument beside --auto-compact", cmd.CommandPath())
+	}
+	return ignoreTrue(cmd, args)
 }
 
 const (
@@ -62,7 +71,7 @@ func (t *tool) checkPerfCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "perf [options]",
 		Short: "Write at a fixed rate for 60 s, and check throughput and latency",
-		Args:  ignoreTrue,
+		Args:  checkArguments,
 	}
 	flags := newCheckFlags(cmd, "/etcdctl-check-perf/")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -87,7 +96,7 @@ func (t *tool) checkScaleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "datascale [options]",
 		Short: "Write many keys, and measure the memory that the member uses for them",
-		Args:  ignoreTrue,
+		Args:  checkArguments,
 	}
 	flags := newCheckFlags(cmd, "/etcdctl-check-datascale/")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
