@@ -32,6 +32,12 @@ func (n *Node) Offer(m *raftpb.SnapshotMetadata) {
 	n.receiver = 0
 }
 
+// Decline is called instead of Offer if the copy has failed. A follower that still needs a snapshot makes SnapshotWanted true again.
+func (n *Node) Decline() {
+	n.log.wanted = false
+	n.Withdraw()
+}
+
 // Receiver returns the member that the last offered snapshot was sent to, 0 for none.
 func (n *Node) Receiver() uint64 { return n.receiver }
 

@@ -127,6 +127,8 @@ type checkpoint struct {
 	offered int64  // tick at which it was offered
 	pause   int64  // tick before which no other copy is made
 	wait    int64  // ticks of the last pause; 0 after a success
+	unmade  int    // consecutive copies that have failed
+	stay    int64  // tick before which failed copies cause no transfer of the leadership
 	// catchingUp has the members that got a snapshot, until they are nearly up to date.
 	catchingUp []receiver
 }
@@ -172,13 +174,31 @@ func (r *Core) MakeCheckpoint() {
 func (r *Core) copied(c *copied) {
 	r.copy.making = false
 	if c.err != nil {
-		r.c.Node.Withdraw()
+		r.c.Node.Decline()
 		r.copy.failed(r.now, r.c.RequestTicks, r.c.RequestTicks)
 		r.c.Logger.Error("failed to create snapshot for lagging member", zap.Error(c.err))
+		r.leaveIfCopiesFail()
 		return
 	}
-	r.copy.index, r.copy.offered = c.meta.GetIndex(), r.now
+	r.copy.index, r.copy.offered, r.copy.unmade = c.meta.GetIndex(), r.now, 0
 	r.c.Node.Offer(c.meta)
+}
+
+// A leader transfers its leadership after mostUnmade failed copies. It does not repeat that for stayRequests timeouts of a
+// request: the copies of all voters may fail, and each new leader extends all leases.
+const (
+	mostUnmade   = 2
+	stayRequests = 100
+)
+
+// leaveIfCopiesFail is called after a failed copy. The cause may be a damaged file that no request reads, and another voter
+// can then send the snapshot.
+func (r *Core) leaveIfCopiesFail() {
+	c, node := &r.copy, r.c.Node
+	if c.unmade++; c.unmade >= mostUnmade && r.now >= c.stay && node.Status().IsLeader && node.TransferToBest() {
+		c.unmade, c.stay = 0, r.now+stayRequests*r.c.RequestTicks
+		r.c.Logger.Warn("cannot create a snapshot: transferring leadership")
+	}
 }
 
 // snapshotSent processes the result of a MsgSnap. The result may belong to an earlier snapshot, which was

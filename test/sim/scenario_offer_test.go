@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -37,4 +38,41 @@ func TestSnapshot_IsUsableAfterManyWrites(t *testing.T) {
 	require.NotZero(t, c.snapped, "snapshots that were sent")
 	require.Equal(t, leader.node.Status().Applied, third.node.Status().Applied)
 	require.Zero(t, leader.node.Pinned())
+}
+
+var errDamagedCopy = errors.New("a segment is damaged")
+
+func TestSnapshot_ComesFromAnotherVoterIfTheCopiesOfTheLeaderFail(t *testing.T) {
+	c, leader, _ := behind(t)
+	leader.state.damage = errDamagedCopy
+	c.wait(300)
+	require.Equal(t, 2, leader.state.failures)
+	second := c.all[2].node.Status()
+	require.True(t, second.IsLeader)
+	require.Equal(t, second.Applied, c.all[3].node.Status().Applied)
+}
+
+func TestSnapshot_TheLeadershipSettlesIfAllCopiesFail(t *testing.T) {
+	c, leader, _ := behind(t)
+	term := leader.node.Status().Term
+	leader.state.damage, c.all[2].state.damage = errDamagedCopy, errDamagedCopy
+	c.wait(1500)
+	require.Equal(t, term+2, leader.node.Status().Term, "each voter has transferred it once")
+	require.Greater(t, leader.state.failures, 10, "the leader keeps trying")
+
+	leader.state.damage = nil
+	c.wait(100)
+	require.Equal(t, leader.node.Status().Applied, c.all[3].node.Status().Applied)
+}
+
+func TestSnapshot_AFailedCopyIsNotRepeatedForAMemberThatHasGone(t *testing.T) {
+	c, leader, _ := behind(t)
+	leader.state.damage, c.all[2].state.damage = errDamagedCopy, errDamagedCopy
+	c.wait(500)
+	c.down[3] = true
+	c.wait(200)
+	require.True(t, leader.node.Status().IsLeader)
+	failures := leader.state.failures
+	c.wait(500)
+	require.Equal(t, failures, leader.state.failures)
 }

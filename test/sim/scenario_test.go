@@ -36,9 +36,16 @@ type site struct {
 type timed struct {
 	*state.State
 	begun *raftpb.SnapshotMetadata
+	// If damage is set, each copy fails with it. failures counts these copies.
+	damage   error
+	failures int
 }
 
 func (s *timed) Checkpoint() (*raftpb.SnapshotMetadata, error) {
+	if s.damage != nil {
+		s.failures++
+		return nil, s.damage
+	}
 	if s.begun != nil {
 		m := s.begun
 		s.begun = nil
