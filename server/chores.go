@@ -58,7 +58,7 @@ const flushLooks = 4
 // quotaLooks is the number of measurements between two retries of the alarm NOSPACE.
 const quotaLooks = 8
 
-// retryLooks is the number of measurements between two retries after the store has failed to free space.
+// retryLooks is the number of measurements between two retries after a failure to free space.
 const retryLooks = int(time.Minute / lookInterval)
 
 // routineLook measures the free disk space. While space is low, it flushes the store regularly:
@@ -99,6 +99,7 @@ func (m *Member) routineLook() {
 			wasLow = low
 			if looks%retryLooks == 0 {
 				m.state.Data.Store().RetryReclaim()
+				m.state.RetryDeletions()
 			}
 		case <-m.replica.Done():
 			return

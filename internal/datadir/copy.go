@@ -56,7 +56,31 @@ func (c *Copy) Close() error { return store.Join(c.closeStore(), c.remove()) }
 
 func (c *Copy) closeStore() error { return store.Join(c.Store.Close(), c.fatal) }
 
-func (c *Copy) remove() error { return c.data.remove(c.dir) }
+func (c *Copy) remove() error { return c.data.removeCopy(c.dir) }
+
+// removeCopy deletes the copy in dir. After an error, RetryDeletions tries again.
+func (d *Data) removeCopy(dir string) error {
+	err := d.remove(dir)
+	if s := &d.snapshots; err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.undeleted = append(s.mu.undeleted, dir)
+	}
+	return err
+}
+
+// RetryDeletions deletes copies in the background if their deletion has failed, for example for lack of descriptors. Such a
+// copy keeps the space of replaced files, and delays the rewrites on a nearly full disk. failed is called with each error.
+func (d *Data) RetryDeletions(failed func(error)) {
+	s := &d.snapshots
+	s.mu.Lock()
+	dirs := s.mu.undeleted
+	s.mu.undeleted = nil
+	s.mu.Unlock()
+	for _, dir := range dirs {
+		d.discard(dir, failed)
+	}
+}
 
 // make makes the copy, verifies it, and opens it. Damage in the copy is reported as damage to the store.
 func (c *Copy) make(ctx context.Context) error {
@@ -66,12 +90,7 @@ func (c *Copy) make(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if d.options.Room != nil && d.directory.lacksHardLinks() { // the copy then takes as much space as the store
-		if err := d.options.Room(int64(from.KnownBytes())); err != nil {
-			return fmt.Errorf("datadir: the file system has no hard links: %w", err)
-		}
-	}
-	if err := from.Checkpoint(c.dir); err != nil {
+	if err := d.checkpoint(from, c.dir); err != nil {
 		return err
 	}
 	c.made = d.options.Now()
@@ -99,4 +118,17 @@ func (c *Copy) make(ctx context.Context) error {
 		return store.Join(err, c.closeStore())
 	}
 	return nil
+}
+
+// checkpoint copies a store to dir. Without hard links, the copy takes as much space as the store. Such copies are made one
+// at a time, because the free space shows a copy only after it is written.
+func (d *Data) checkpoint(from *store.Store, dir string) error {
+	if d.options.Room != nil && d.directory.lacksHardLinks() {
+		d.snapshots.writing.Lock()
+		defer d.snapshots.writing.Unlock()
+		if err := d.options.Room(int64(from.KnownBytes())); err != nil {
+			return fmt.Errorf("datadir: the file system has no hard links: %w", err)
+		}
+	}
+	return from.Checkpoint(dir)
 }

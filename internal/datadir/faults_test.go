@@ -192,3 +192,23 @@ func TestOpen_NamesTheCauseOfAFailureOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestRetryDeletions_DeletesACopyAfterAFailure(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 1)
+	setApplied(t, d, 1, 1)
+	c, err := d.Copy(t.Context())
+	require.NoError(t, err)
+	hit := failFrom(fs, 0, true)
+	require.ErrorIs(t, c.Close(), syscall.EIO)
+	var failures []error
+	failed := func(err error) { failures = append(failures, err) }
+	d.RetryDeletions(failed)
+	require.True(t, hit())
+	require.True(t, d.shared())
+
+	d.RetryDeletions(failed)
+	require.False(t, d.shared())
+	require.Len(t, failures, 1)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}

@@ -3,8 +3,11 @@ package datadir
 import (
 	"errors"
 	"os"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
@@ -55,6 +58,40 @@ func TestCopy_WithoutHardLinksNeedsRoom(t *testing.T) {
 		}
 		require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 	}
+}
+
+// The second copy must not be admitted to the space that the first one is about to fill.
+func TestCopy_WithoutHardLinksIsAdmittedAfterTheOneBefore(t *testing.T) {
+	o := onDisk(t.TempDir())
+	var admitted atomic.Int32
+	var d *Data
+	o.FS, o.Room = restricted{FS: vfs.Default}, func(int64) error {
+		if admitted.Add(1) == 1 {
+			time.Sleep(50 * time.Millisecond) // the other call arrives
+			return nil
+		}
+		if !d.shared() {
+			return nil
+		}
+		return syscall.ENOSPC
+	}
+	d, err := Open(o)
+	require.NoError(t, err)
+	setApplied(t, d, 1, 1)
+	var copies [2]*Copy
+	var failures [2]error
+	var calls sync.WaitGroup
+	for i := range copies {
+		calls.Go(func() { copies[i], failures[i] = d.Copy(t.Context()) })
+	}
+	calls.Wait()
+	for _, c := range copies {
+		if c != nil {
+			require.NoError(t, c.Close())
+		}
+	}
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+	require.ErrorIs(t, errors.Join(failures[:]...), syscall.ENOSPC)
 }
 
 // An error of the disk must not get lost: a later sync may not report it again.

@@ -21,10 +21,12 @@ import (
 type snapshots struct {
 	mu struct {
 		sync.Mutex
-		made     int
-		copies   map[uint64]string // directories of copies, by the index of their last entry
-		received []*received       // complete, and not in force
+		made      int
+		copies    map[uint64]string // directories of copies, by the index of their last entry
+		received  []*received       // complete, and not in force
+		undeleted []string          // directories of copies after a failed deletion
 	}
+	writing   sync.Mutex // held while a copy without hard links is admitted and written
 	receiving atomic.Bool
 	stuck     atomic.Int32   // engines of copies in format 2 that have failed to write
 	deleting  sync.WaitGroup // the goroutines of inBackground
@@ -80,7 +82,7 @@ func (d *Data) Checkpoint() (store.Applied, error) {
 	s.mu.copies[a.Index] = dir
 	s.mu.Unlock()
 	if ok {
-		err = d.remove(old)
+		err = d.removeCopy(old)
 	}
 	return a, err
 }
@@ -124,7 +126,7 @@ func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, fail
 		a, err = newArchive(d.directory.fs, dir)
 	}
 	if err != nil {
-		return nil, errors.Join(err, d.remove(dir))
+		return nil, errors.Join(err, d.removeCopy(dir))
 	}
 	return d.temporary(a, failed), nil
 }
@@ -192,7 +194,7 @@ func (d *Data) Discard(index uint64, failed func(error)) {
 
 // discard deletes the copy in dir in the background.
 func (d *Data) discard(dir string, failed func(error)) {
-	d.inBackground(func() error { return d.remove(dir) }, failed)
+	d.inBackground(func() error { return d.removeCopy(dir) }, failed)
 }
 
 // mostReceived limits the received stores that wait for Take or Drop: one that is about to be installed, and one that

@@ -199,6 +199,9 @@ func (s *State) OpenFormat2(m *raftpb.SnapshotMetadata) (io.ReadCloser, error) {
 // Send returns a new copy of the store and its last entry. The caller closes the copy.
 func (s *State) Send() (store.Applied, io.ReadCloser, error) { return s.Data.Send(s.options.Failed) }
 
+// RetryDeletions calls datadir.Data.RetryDeletions.
+func (s *State) RetryDeletions() { s.Data.RetryDeletions(s.options.Failed) }
+
 // Discard implements replica.State.
 func (s *State) Discard(index uint64) { s.Data.Discard(index, s.options.Failed) }
 
