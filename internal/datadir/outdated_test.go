@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 
@@ -127,4 +128,21 @@ func TestOpen_NamesAMissingMarker(t *testing.T) {
 		}
 		require.ErrorContains(t, refusal(t, fs), marker+"* is missing")
 	}
+}
+
+func TestOpen_NamesAManifestThatListsAMissingTable(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 2)
+	setApplied(t, d, 1, 1)
+	dir := d.Store().Dir()
+	engine, err := pebble.Peek(dir, fs)
+	require.NoError(t, err)
+	fs = cutPower(t, d, fs)
+	names, err := fs.List(dir)
+	require.NoError(t, err)
+	table := names[slices.IndexFunc(names, func(name string) bool { return strings.HasSuffix(name, ".sst") })]
+	require.NoError(t, fs.Remove(path.Join(dir, table)))
+	err = refusal(t, fs)
+	require.ErrorContains(t, err, strings.TrimSuffix(table, ".sst"))
+	require.ErrorContains(t, err, engine.ManifestFilename+" is outdated")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -91,4 +92,17 @@ func (s *Store) blame(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: the end of %s is damaged", err, s.torn)
+}
+
+// explainMissingTable returns an error with the name of the manifest if the engine has failed to open for lack of a table. The
+// engine's own error has only the number of the table, although the manifest may be the wrong file.
+func (s *Store) explainMissingTable(opening error) error {
+	if !strings.Contains(opening.Error(), "(type sstable) unknown") { // the engine's error has no type
+		return nil
+	}
+	desc, err := pebble.Peek(s.opts.Dir, s.opts.FS)
+	if err != nil {
+		return nil // the engine's error is enough
+	}
+	return fmt.Errorf("the %s file with this number is lost, or %s is outdated", tableSuffix, desc.ManifestFilename)
 }

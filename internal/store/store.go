@@ -112,7 +112,7 @@ func (s *Store) open() error {
 	s.removeReplaced()
 	db, err := pebble.Open(s.opts.Dir, s.engineOptions())
 	if err != nil {
-		return errors.Join(s.blame(err), s.checkOptions(), s.checkMarkers())
+		return errors.Join(s.blame(err), s.checkOptions(), s.checkMarkers(), s.explainMissingTable(err))
 	}
 	s.db = db
 	s.reader.source, s.reader.enter, s.reader.leave, s.reader.alive, s.reader.damage = db, s.enter, s.users.leave, s.alive, s.damage
