@@ -239,7 +239,9 @@ func CutShort(text []byte) bool {
 var ErrNotAPath = errors.New("expected the path of a file, not its PEM content")
 
 // IsPEM reports whether the value of a setting has PEM text. The text may be in base64, as in a Secret of Kubernetes.
-func IsPEM(value string) bool { return strings.Contains(value, pemBegin) || strings.Contains(value, pemBeginBase64) }
+func IsPEM(value string) bool {
+	return strings.Contains(value, pemBegin) || strings.Contains(value, pemBeginBase64)
+}
 
 // PEM text begins with pemBegin, and its base64 with pemBeginBase64.
 const (
