@@ -128,7 +128,8 @@ type checkpoint struct {
 	pause   int64  // tick before which no other copy is made
 	wait    int64  // ticks of the last pause; 0 after a success
 	unmade  int    // consecutive copies that have failed
-	stay    int64  // tick before which failed copies cause no transfer of the leadership
+	leaving bool   // failed copies have begun a transfer of the leadership
+	stay    int64  // tick before which they begin no other transfer
 	// catchingUp has the members that got a snapshot, until they are nearly up to date.
 	catchingUp []receiver
 }
@@ -153,6 +154,9 @@ func (c *checkpoint) failed(now, least, most int64) {
 func (r *Core) upkeepCopy(leads bool) {
 	node := r.c.Node
 	node.Unpin()
+	if r.copy.leaving && !leads {
+		r.copy.leaving, r.copy.stay = false, r.now+stayRequests*r.c.RequestTicks
+	}
 	if r.copy.index != 0 && (!leads || r.now > r.copy.offered+r.c.RequestTicks) && node.Withdraw() {
 		r.discard()
 	}
@@ -180,12 +184,13 @@ func (r *Core) copied(c *copied) {
 		r.leaveIfCopiesFail()
 		return
 	}
-	r.copy.index, r.copy.offered, r.copy.unmade = c.meta.GetIndex(), r.now, 0
+	r.copy.index, r.copy.offered = c.meta.GetIndex(), r.now
+	r.copy.unmade, r.copy.leaving = 0, false
 	r.c.Node.Offer(c.meta)
 }
 
-// A leader transfers its leadership after mostUnmade failed copies. It does not repeat that for stayRequests timeouts of a
-// request: the copies of all voters may fail, and each new leader extends all leases.
+// A leader transfers its leadership after mostUnmade failed copies. If that succeeds, it does not repeat it for stayRequests
+// timeouts of a request: the copies of all voters may fail, and each new leader extends all leases.
 const (
 	mostUnmade   = 2
 	stayRequests = 100
@@ -196,7 +201,7 @@ const (
 func (r *Core) leaveIfCopiesFail() {
 	c, node := &r.copy, r.c.Node
 	if c.unmade++; c.unmade >= mostUnmade && r.now >= c.stay && node.Status().IsLeader && node.TransferToBest() {
-		c.unmade, c.stay = 0, r.now+stayRequests*r.c.RequestTicks
+		c.unmade, c.leaving = 0, true
 		r.c.Logger.Warn("cannot create a snapshot: transferring leadership")
 	}
 }

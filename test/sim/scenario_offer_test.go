@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // While a copy is made (a flush, hard links, an open), a busy leader writes more entries than
@@ -75,4 +76,16 @@ func TestSnapshot_AFailedCopyIsNotRepeatedForAMemberThatHasGone(t *testing.T) {
 	failures := leader.state.failures
 	c.wait(500)
 	require.Equal(t, failures, leader.state.failures)
+}
+
+func TestSnapshot_AFailedTransferOfTheLeadershipIsRepeated(t *testing.T) {
+	c, leader, _ := behind(t)
+	leader.state.damage = errDamagedCopy
+	c.lose = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgTimeoutNow }
+	c.wait(150)
+	require.GreaterOrEqual(t, leader.state.failures, 2)
+	require.True(t, leader.node.Status().IsLeader)
+	c.lose = nil
+	c.wait(300)
+	require.True(t, c.all[2].node.Status().IsLeader)
 }
