@@ -107,7 +107,10 @@ func (in *intake) take(i int, o origin, value string) bool {
 		err = s.value.Set(in.defaults[i])
 	}
 	if err != nil {
-		text := o.with(token.Shown(value)) + ": " + err.Error()
+		if s.name == "auth-token" {
+			value = token.Shown(value)
+		}
+		text := o.with(value) + ": " + err.Error()
 		if s.check.allowed != "" {
 			text += "; must be " + s.check.allowed
 		}

@@ -1,8 +1,8 @@
 package server
 
 import (
-	"encoding/base64"
 	"bytes"
+	"encoding/base64"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -82,12 +82,17 @@ func TestParse_ASecretInsteadOfItsPathIsNotPrinted(t *testing.T) {
 	for _, args := range [][]string{
 		{"--auth-token=jwt,sign-method=HS256,priv-key=" + secret},
 		{"--auth-token=jwt,sign-method=HS256,priv-key=" + secret + ",unknown=1"},
+		{"--auth-token=jwt,sign-method=HS256,pub-key=" + secret + ",priv-key=" + secret},
+		{"--auth-token=jwt,sign-method=HS256,priv_key=" + secret},
+		{"--auth-token=jwt,sign-method=HS256," + secret},
+		{"--auth-token=simple,priv-key=" + secret},
+		{"--auth-token=" + secret},
 		{"--auth-token-type=jwt", "--auth-jwt-sign-method=HS256", "--auth-jwt-priv-key=" + secret},
 	} {
 		c, warnings, err := Parse(args, nil, nil)
-		printed := fmt.Sprint(c.changed(), warnings, err)
-		require.NotContains(t, printed, secret)
-		require.Contains(t, printed, "priv-key=(hidden")
+		printed := fmt.Sprint(c.changed(), c.advice(), warnings, err)
+		require.NotContains(t, printed, strings.TrimRight(secret, "="))
+		require.Contains(t, printed, "(hidden: ")
 	}
 }
 

@@ -42,7 +42,7 @@ func (v *secret) String() string {
 	return hidden
 }
 
-// secretPath is the path of a secret. It is not printed if it may be the secret itself.
+// secretPath is the path of a key. It is not printed if it may be the key itself.
 type secretPath string
 
 func (v *secretPath) Set(s string) error { *v = secretPath(s); return nil }

@@ -45,18 +45,21 @@ const (
 // signMethods has the supported algorithms. "none" is not one of them.
 var signMethods = strings.Fields("RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 HS256 HS384 HS512 EdDSA")
 
+// optionNames has the options of jwt.
+var optionNames = strings.Fields("sign-method pub-key priv-key other-secret ttl jwks issuer audience check-revision end-watches")
+
 // Parse parses a value of --auth-token. It opens no file.
 func Parse(spec string) (Config, error) {
 	kind, rest, more := strings.Cut(spec, ",")
 	switch kind {
 	case "simple":
 		if more {
-			return Config{text: spec, ignored: strings.Split(rest, ",")}, nil
+			return Config{text: spec, ignored: strings.Split(Shown(rest), ",")}, nil
 		}
 		return Config{text: spec}, nil
 	case "jwt":
 	default:
-		return Config{}, fmt.Errorf("%q is not a kind of token: it must be simple or jwt", kind)
+		return Config{}, fmt.Errorf("%q is not a kind of token: it must be simple or jwt", ShownPath(kind))
 	}
 	c := Config{JWT: true, TTL: defaultTTL, text: spec}
 	seen := map[string]bool{}
@@ -69,7 +72,7 @@ func Parse(spec string) (Config, error) {
 			c.ignored = append(c.ignored, option)
 			continue
 		case value == "":
-			return Config{}, fmt.Errorf("option %q is not of the form name=value", option)
+			return Config{}, fmt.Errorf("option %q is not of the form name=value", ShownPath(option))
 		case seen[name] && name != "pub-key" && name != "other-secret":
 			return Config{}, fmt.Errorf("option %s is there twice", name)
 		}
@@ -117,7 +120,7 @@ func (c *Config) set(name, value string) (err error) {
 	case "end-watches":
 		c.EndWatches, err = value == "true", checkBool(name, value)
 	default:
-		return fmt.Errorf("option %q is not known: there are sign-method, pub-key, priv-key, other-secret, ttl, jwks, issuer, audience, check-revision and end-watches", name)
+		return fmt.Errorf("option %q is not known: there are %s", ShownPath(name), strings.Join(optionNames, ", "))
 	}
 	return err
 }

@@ -233,7 +233,7 @@ func (c *Config) failure(option, path string) func(error) error {
 			err = at.Err
 		}
 		shown := path
-		if namesSecret(option) {
+		if namesKey(option) {
 			shown = ShownPath(path)
 		}
 		return fmt.Errorf("%s %s: %w", c.option(option), shown, err)

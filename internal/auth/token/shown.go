@@ -3,17 +3,19 @@ package token
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
 // hiddenPath replaces a path that may be a secret.
-const hiddenPath = "(hidden: expected the path of a file, not its content)"
+const hiddenPath = "(hidden: it may be a secret)"
 
 // ShownPath returns the path of a secret or a private key for logs and errors. If the path may be the secret itself,
 // ShownPath returns a placeholder.
 func ShownPath(path string) string {
 	const longestExtension = len(".json")
-	if n := len(filepath.Ext(path)); len(path) < leastSecret || 0 < n && n <= longestExtension || strings.HasPrefix(path, ".") {
+	extension := len(filepath.Ext(path))
+	if len(path) < leastSecret || 0 < extension && extension <= longestExtension || strings.IndexAny(path, ".~") == 0 {
 		return path
 	}
 	// Base64 contains slashes, so only an existing first element proves a path.
@@ -27,17 +29,22 @@ func ShownPath(path string) string {
 	return path
 }
 
-// Shown returns a value of --auth-token for logs and errors. It applies ShownPath to each option that names a secret or a
-// private key. The value need not be valid.
+// Shown returns a value of --auth-token, or some of its options, for logs and errors. The value need not be valid. Shown applies
+// ShownPath to the files of keys, and to unknown options.
 func Shown(spec string) string {
 	options := strings.Split(spec, ",")
 	for i, option := range options {
-		if name, path, _ := strings.Cut(option, "="); namesSecret(name) && path != "" {
-			options[i] = name + "=" + ShownPath(path)
+		switch name, value, _ := strings.Cut(option, "="); {
+		case namesKey(name):
+			options[i] = name + "=" + ShownPath(value)
+		case !slices.Contains(optionNames, name):
+			options[i] = ShownPath(option)
 		}
 	}
 	return strings.Join(options, ",")
 }
 
-// namesSecret reports whether an option has the path of a secret or a private key.
-func namesSecret(option string) bool { return option == "priv-key" || option == "other-secret" }
+// namesKey reports whether an option has the path of a key. With HS256, some users set pub-key to the secret, too.
+func namesKey(option string) bool {
+	return option == "priv-key" || option == "pub-key" || option == "other-secret"
+}

@@ -13,7 +13,7 @@ func TestShownPath_HidesOnlyPossibleSecrets(t *testing.T) {
 	require.NoError(t, os.Mkdir("secrets", 0o700))
 	require.NoError(t, os.WriteFile("the-secret-of-today", nil, 0o600))
 	for _, path := range []string{
-		"", "short", "the-secret-of-today", "secrets/missing/hmac", "missing/jwt_RS256.key", "./a-missing-secret-file",
+		"", "short", "the-secret-of-today", "secrets/missing/hmac", "missing/jwt_RS256.key", "./a-missing-secret-file", "~/etcd/jwt-secret",
 		filepath.Join(t.TempDir(), "missing"),
 	} {
 		require.Equal(t, path, ShownPath(path))
