@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"golang.org/x/term"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
@@ -55,6 +57,11 @@ commands get, put and del.`,
 	}
 	interactive := cmd.Flags().BoolP("interactive", "i", false, "ask for the three parts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !t.transactionComesFirst() {
+			if _, _, err := t.credentials(); err != nil {
+				return err
+			}
+		}
 		text, err := t.readTxn(*interactive)
 		if err != nil {
 			return err
@@ -88,6 +95,23 @@ func ops(list []txnOp) []client.Op {
 // writtenLonger is the factor by which the text of a transaction may exceed the request limit.
 // The text is longer because it has flags, and escapes such as \x00.
 const writtenLonger = 8
+
+// transactionComesFirst reports whether stdin has the transaction before a missing password. Upstream reads the password first.
+// Scripts for the first release have it last, and then begin with an empty line or a comparison.
+func (t *tool) transactionComesFirst() bool {
+	if g := &t.global; g.user == "" || g.password != "" || strings.Contains(g.user, ":") {
+		return true
+	}
+	if f, ok := t.input.from.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		return false
+	}
+	_, _ = t.stdin.Peek(1) // fills the buffer; the next read reports an error
+	buffered, _ := t.stdin.Peek(t.stdin.Buffered())
+	line, _, _ := strings.Cut(string(buffered), "\n")
+	line = strings.TrimSpace(line)
+	_, err := parseCompare(line)
+	return line == "" || err == nil
+}
 
 // readTxn reads the three parts of a transaction.
 func (t *tool) readTxn(interactive bool) (*txnText, error) {
