@@ -179,7 +179,7 @@ func (t *tool) judge(m measured, rate int) error {
 	}
 	if m.errors > 0 {
 		line(false, "", "too many errors")
-		fmt.Fprintf(t.stdout, "%d of %d requests failed\n", m.errors, m.errors+m.puts)
+		t.reportErrors(m)
 	}
 	throughput := int(math.Round(float64(m.puts) / m.took.Seconds()))
 	line(float64(throughput) > 0.9*float64(rate), fmt.Sprintf("Throughput is %d writes/s", throughput), fmt.Sprintf("Throughput too low: %d writes/s", throughput))
@@ -219,7 +219,8 @@ func (t *tool) checkScale(ctx context.Context, c *client.Client, load workload, 
 	}
 	if m.errors > 0 {
 		t.verdict(false)
-		fmt.Fprintf(t.stdout, ": too many errors\n%d of %d requests failed\n", m.errors, m.errors+m.puts)
+		fmt.Fprintln(t.stdout, ": too many errors")
+		t.reportErrors(m)
 		return said()
 	}
 	if after.started > before.started+1 { // the value follows the time of the boot, which is rounded to seconds

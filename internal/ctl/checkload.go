@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
+	"etcd.alt/api/errs"
 	"etcd.alt/client"
 )
 
@@ -21,7 +25,7 @@ type workload struct {
 	puts    int // 0 for as many as possible within lasts
 	lasts   time.Duration
 	keySize int
-	// patience is the timeout of a put. A client stops after its first timeout.
+	// patience is the timeout of a put. A client stops after its first timeout, or a refused login.
 	patience time.Duration
 	bar      *progress // counts the puts
 }
@@ -29,8 +33,15 @@ type workload struct {
 // measured is the result of a load.
 type measured struct {
 	puts, errors            int64
+	first                   error // of the failed puts
 	took                    time.Duration
 	slowest, deviation, sum float64 // in seconds
+}
+
+// reportErrors prints the number of failed puts, and the first error.
+func (t *tool) reportErrors(m measured) {
+	fmt.Fprintf(t.stdout, "%d of %d requests failed\n", m.errors, m.errors+m.puts)
+	t.log.Warn("the first request that failed", zap.Error(m.first))
 }
 
 // run writes with many clients at once. It returns an error only if ctx ends; failed puts are
@@ -70,7 +81,7 @@ func (w workload) run(ctx context.Context, c *client.Client, prefix string) (mea
 				w.bar.add(1)
 				mu.Lock()
 				if err != nil {
-					m.errors++
+					m.errors, m.first = m.errors+1, cmp.Or(m.first, err)
 				} else {
 					m.puts++
 					m.sum += took
@@ -78,7 +89,7 @@ func (w workload) run(ctx context.Context, c *client.Client, prefix string) (mea
 					m.slowest = max(m.slowest, took)
 				}
 				mu.Unlock()
-				if errors.Is(err, context.DeadlineExceeded) {
+				if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errs.AuthFailed) {
 					return
 				}
 			}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"go.uber.org/zap"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/client"
@@ -158,7 +159,11 @@ func (t *tool) reachOther(ctx context.Context, endpoint string, d destination) (
 	g.cert, g.key, g.cacert, g.insecureTransport = d.cert, d.key, d.cacert, d.insecureTransport
 	g.insecureSkipVerify = g.insecureSkipVerify && d.cacert == "" // --dest-cacert asks for verification
 	g.user, g.password, g.token = d.user, d.password, ""
-	return other.reach(ctx)
+	c, err := other.reach(ctx)
+	if err != nil && ctx.Err() == nil {
+		t.log.Warn("cannot use the destination", zap.Strings("endpoints", g.endpoints))
+	}
+	return c, err
 }
 
 // runMirror runs the mirror until it fails or a signal arrives, and periodically prints the number of copied keys.
