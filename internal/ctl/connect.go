@@ -201,17 +201,19 @@ func (t *tool) credentials() (user, password string, err error) {
 		return "", "", badArguments("--auth-jwt-token excludes --user and --password")
 	case g.user == "" && g.password != "":
 		return "", "", badArguments("--password needs --user")
-	case g.user == "" || g.password != "":
-		return g.user, g.password, nil
+	case g.lacksPassword():
+		// Keep the password, so that a command with several connections prompts only once.
+		g.password, err = t.readPassword("Password: ")
+	case g.password == "":
+		user, password, _ = strings.Cut(g.user, ":")
+		return user, password, nil
 	}
-	user, password, ok := strings.Cut(g.user, ":")
-	if !ok {
-		if password, err = t.readPassword("Password: "); err == nil {
-			// Keep the password, so that a command with several connections prompts only once.
-			g.password = password
-		}
-	}
-	return user, password, err
+	return g.user, g.password, err
+}
+
+// lacksPassword reports whether the flags have a user without a password.
+func (g *globalFlags) lacksPassword() bool {
+	return g.user != "" && g.password == "" && !strings.Contains(g.user, ":")
 }
 
 // maxPassword limits the length of a password that is read from stdin when stdin is not a terminal.
@@ -230,9 +232,15 @@ func (t *tool) readPassword(prompt string) (string, error) {
 	return line, nil
 }
 
+// onTerminal reports whether stdin is a terminal.
+func (t *tool) onTerminal() bool {
+	f, ok := t.input.from.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
 func (t *tool) readSecret() (string, error) {
-	if f, ok := t.input.from.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		return readUnseen(int(f.Fd()))
+	if t.onTerminal() {
+		return readUnseen(int(t.input.from.(*os.File).Fd()))
 	}
 	t.input.bytewise = true // the rest of stdin may be for the command of a lock
 	defer func() { t.input.bytewise = false }()

@@ -12,7 +12,6 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"etcd.alt/client/concurrency"
 )
@@ -135,11 +134,6 @@ func hasSignal(signals <-chan os.Signal) bool {
 	default:
 		return false
 	}
-}
-
-func (t *tool) onTerminal() bool {
-	f, ok := t.input.from.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // statusOf converts the result of Cmd.Wait to an error with the exit status that a shell would

@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"golang.org/x/term"
 
 	"etcd.alt/api/etcdserverpb"
 	"etcd.alt/client"
@@ -57,7 +55,7 @@ commands get, put and del.`,
 	}
 	interactive := cmd.Flags().BoolP("interactive", "i", false, "ask for the three parts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !t.transactionComesFirst() {
+		if t.global.lacksPassword() && !t.transactionComesFirst() {
 			if _, _, err := t.credentials(); err != nil {
 				return err
 			}
@@ -99,10 +97,7 @@ const writtenLonger = 8
 // transactionComesFirst reports whether stdin has the transaction before a missing password. Upstream reads the password first.
 // Scripts for the first release have it last, and then begin with an empty line or a comparison.
 func (t *tool) transactionComesFirst() bool {
-	if g := &t.global; g.user == "" || g.password != "" || strings.Contains(g.user, ":") {
-		return true
-	}
-	if f, ok := t.input.from.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+	if t.onTerminal() {
 		return false
 	}
 	_, _ = t.stdin.Peek(1) // fills the buffer; the next read reports an error
