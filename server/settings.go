@@ -194,8 +194,8 @@ func authSettings(c *Config) []setting {
 		{name: "audit-log", help: "file for a JSON line about each request and its result; empty means none (see docs/auth.md)", value: (*text)(&c.AuditLog)},
 		{name: "auth-token-type", help: "simple or jwt; with the three flags below an older spelling of --auth-token", value: (*text)(&c.olderToken.Type)},
 		{name: "auth-jwt-sign-method", help: "sign-method of --auth-token", value: (*text)(&c.olderToken.SignMethod)},
-		{name: "auth-jwt-pub-key", help: "pub-key of --auth-token", value: (*secretPath)(&c.olderToken.PublicKey)},
-		{name: "auth-jwt-priv-key", help: "priv-key of --auth-token", value: (*secretPath)(&c.olderToken.PrivateKey)},
+		{name: "auth-jwt-pub-key", help: "pub-key of --auth-token", value: (*keyPath)(&c.olderToken.PublicKey)},
+		{name: "auth-jwt-priv-key", help: "priv-key of --auth-token", value: (*keyPath)(&c.olderToken.PrivateKey)},
 	})
 }
 

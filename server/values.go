@@ -42,11 +42,11 @@ func (v *secret) String() string {
 	return hidden
 }
 
-// secretPath is the path of a key. It is not printed if it may be the key itself.
-type secretPath string
+// keyPath is the path of a key. It is not printed if it may be the key itself.
+type keyPath string
 
-func (v *secretPath) Set(s string) error { *v = secretPath(s); return nil }
-func (v *secretPath) String() string     { return token.ShownPath(string(*v)) }
+func (v *keyPath) Set(s string) error { *v = keyPath(s); return nil }
+func (v *keyPath) String() string     { return token.ShownPath(string(*v)) }
 
 // login is the name of a user, or name:password. The password is not printed.
 type login string
