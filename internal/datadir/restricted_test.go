@@ -3,11 +3,10 @@ package datadir
 import (
 	"errors"
 	"os"
-	"sync"
-	"sync/atomic"
+	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
@@ -60,38 +59,41 @@ func TestCopy_WithoutHardLinksNeedsRoom(t *testing.T) {
 	}
 }
 
-// The second copy must not be admitted to the space that the first one is about to fill.
-func TestCopy_WithoutHardLinksIsAdmittedAfterTheOneBefore(t *testing.T) {
-	o := onDisk(t.TempDir())
-	var admitted atomic.Int32
+// linking is a restricted disk that calls before for each link.
+type linking struct {
+	restricted
+	before func(to string)
+}
+
+func (l linking) Link(from, to string) error {
+	l.before(to)
+	return l.restricted.Link(from, to)
+}
+
+// A second copy must not be admitted to the space that the first one is about to fill.
+func TestCopy_WithoutHardLinksExcludesOthersUntilItIsWritten(t *testing.T) {
 	var d *Data
-	o.FS, o.Room = restricted{FS: vfs.Default}, func(int64) error {
-		if admitted.Add(1) == 1 {
-			time.Sleep(50 * time.Millisecond) // the other call arrives
-			return nil
+	excluded := map[string]bool{}
+	check := func(step string) {
+		if excluded[step] = !d.snapshots.writing.TryLock(); !excluded[step] {
+			d.snapshots.writing.Unlock()
 		}
-		if !d.shared() {
-			return nil
-		}
-		return syscall.ENOSPC
 	}
+	o := onDisk(t.TempDir())
+	o.Room = func(int64) error { check("admission"); return nil }
+	o.FS = linking{restricted{FS: vfs.Default}, func(to string) {
+		if strings.HasPrefix(filepath.Base(filepath.Dir(to)), copyPrefix) {
+			check("writing")
+		}
+	}}
 	d, err := Open(o)
 	require.NoError(t, err)
 	setApplied(t, d, 1, 1)
-	var copies [2]*Copy
-	var failures [2]error
-	var calls sync.WaitGroup
-	for i := range copies {
-		calls.Go(func() { copies[i], failures[i] = d.Copy(t.Context()) })
-	}
-	calls.Wait()
-	for _, c := range copies {
-		if c != nil {
-			require.NoError(t, c.Close())
-		}
-	}
-	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
-	require.ErrorIs(t, errors.Join(failures[:]...), syscall.ENOSPC)
+	c, err := d.Copy(t.Context())
+	require.NoError(t, err)
+	check("reading")
+	require.NoError(t, errors.Join(c.Close(), d.Log.Close(), d.Close()))
+	require.Equal(t, map[string]bool{"admission": true, "writing": true, "reading": false}, excluded)
 }
 
 // An error of the disk must not get lost: a later sync may not report it again.
