@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -196,8 +197,9 @@ func TestOpen_DeletesUnfinishedSegmentsBeforeItWrites(t *testing.T) {
 	require.NoError(t, restarted.Close())
 }
 
-// A long read has kept replaced segments until the disk was full, and the member has failed.
-func TestOpen_DeletesReplacedSegmentsBeforeItWrites(t *testing.T) {
+// fullOfReplaced returns a full disk with 60 needed records. A long read has kept the replaced segments, and the member has failed.
+func fullOfReplaced(t *testing.T) *disk.FS {
+	t.Helper()
 	fs := disk.New()
 	s, err := Open(Options{FS: fs, Dir: testDir, SegmentBytes: 1_000_000, LittleSpace: func() bool { return true }, DisableAutomaticCompactions: true})
 	require.NoError(t, err)
@@ -221,10 +223,34 @@ func TestOpen_DeletesReplacedSegmentsBeforeItWrites(t *testing.T) {
 		}
 	}
 	after.SetCapacity(after.Used())
-	restarted, err := Open(Options{FS: after, Dir: testDir})
+	return after
+}
+
+func TestOpen_DeletesReplacedSegmentsBeforeItWrites(t *testing.T) {
+	s, err := Open(Options{FS: fullOfReplaced(t), Dir: testDir})
 	require.NoError(t, err)
-	require.Len(t, scan(t, restarted.Records(Revision{}, Revision{})), 60)
-	require.NoError(t, restarted.Close())
+	require.Len(t, scan(t, s.Records(Revision{}, Revision{})), 60)
+	require.NoError(t, s.Close())
+}
+
+// The replaced segments then have the only copy of some records.
+func TestOpen_KeepsReplacedSegmentsIfTheirReplacementIsCut(t *testing.T) {
+	fs := fullOfReplaced(t)
+	segments := func() []string {
+		names, err := fs.List(testDir)
+		require.NoError(t, err)
+		slices.Sort(names)
+		return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.Suffix) })
+	}
+	before := segments()
+	newest := fs.PathJoin(testDir, before[len(before)-1])
+	content, err := fs.ReadFile(newest)
+	require.NoError(t, err)
+	require.NoError(t, fs.WriteFile(newest, content[:len(content)/2]))
+
+	_, err = Open(Options{FS: fs, Dir: testDir})
+	require.ErrorContains(t, err, newest)
+	require.Equal(t, before, segments())
 }
 
 // An operator deletes two fifths of the keys to make room.
