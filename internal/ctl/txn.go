@@ -55,7 +55,7 @@ commands get, put and del.`,
 	}
 	interactive := cmd.Flags().BoolP("interactive", "i", false, "ask for the three parts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if t.global.lacksPassword() && !t.transactionComesFirst() {
+		if t.onTerminal() { // the password is asked for first
 			if _, _, err := t.credentials(); err != nil {
 				return err
 			}
@@ -94,20 +94,6 @@ func ops(list []txnOp) []client.Op {
 // The text is longer because it has flags, and escapes such as \x00.
 const writtenLonger = 8
 
-// transactionComesFirst reports whether stdin has the transaction before a missing password. Upstream reads the password first.
-// Scripts for the first release have it last, and then begin with an empty line or a comparison.
-func (t *tool) transactionComesFirst() bool {
-	if t.onTerminal() {
-		return false
-	}
-	_, _ = t.stdin.Peek(1) // fills the buffer; the next read reports an error
-	buffered, _ := t.stdin.Peek(t.stdin.Buffered())
-	line, _, _ := strings.Cut(string(buffered), "\n")
-	line = strings.TrimSpace(line)
-	_, err := parseCompare(line)
-	return line == "" || err == nil
-}
-
 // readTxn reads the three parts of a transaction.
 func (t *tool) readTxn(interactive bool) (*txnText, error) {
 	text := &txnText{}
@@ -118,6 +104,9 @@ func (t *tool) readTxn(interactive bool) (*txnText, error) {
 		}
 	}
 	ask("compares:")
+	if err := t.readLeadingPassword(); err != nil {
+		return nil, err
+	}
 	err := t.readPart(&left, func(line string) error {
 		c, err := parseCompare(line)
 		text.compares = append(text.compares, c)
