@@ -99,6 +99,10 @@ its lease there. Other keys of the destination are kept.`,
 			return badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
 		case m.maxOps < 1:
 			return badArguments("--max-txn-ops must be at least 1, got %d", m.maxOps)
+		case to.user == "" && to.password != "":
+			return badArguments("--dest-password needs --dest-user")
+		case (to.cert == "") != (to.key == ""):
+			return badArguments("--dest-cert and --dest-key must be given together")
 		}
 		if err := refuseEmptyFiles(f, "dest-cert", "dest-key", "dest-cacert"); err != nil {
 			return err
