@@ -54,6 +54,14 @@ func (c *Copy) Age() time.Duration { return c.data.options.Now().Sub(c.made) }
 // has found damage.
 func (c *Copy) Close() error { return store.Join(c.closeStore(), c.remove()) }
 
+// Release is Close for a caller that has its result already. It leaves a failed deletion to RetryDeletions, and returns only
+// the errors of the store.
+func (c *Copy) Release() error {
+	err := c.closeStore()
+	_ = c.remove()
+	return err
+}
+
 func (c *Copy) closeStore() error { return store.Join(c.Store.Close(), c.fatal) }
 
 func (c *Copy) remove() error { return c.data.removeCopy(c.dir) }
@@ -90,7 +98,7 @@ func (c *Copy) make(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.checkpoint(from, c.dir); err != nil {
+	if err := d.checkpoint(ctx, from, c.dir); err != nil {
 		return err
 	}
 	c.made = d.options.Now()
@@ -122,10 +130,13 @@ func (c *Copy) make(ctx context.Context) error {
 
 // checkpoint copies a store to dir. Without hard links, the copy takes as much space as the store. Such copies are made one
 // at a time, because the free space shows a copy only after it is written.
-func (d *Data) checkpoint(from *store.Store, dir string) error {
+func (d *Data) checkpoint(ctx context.Context, from *store.Store, dir string) error {
 	if d.options.Room != nil && d.directory.lacksHardLinks() {
 		d.snapshots.writing.Lock()
 		defer d.snapshots.writing.Unlock()
+		if err := context.Cause(ctx); err != nil { // the copy before this one may have taken minutes
+			return err
+		}
 		if err := d.options.Room(int64(from.KnownBytes())); err != nil {
 			return fmt.Errorf("datadir: the file system has no hard links: %w", err)
 		}

@@ -212,3 +212,19 @@ func TestRetryDeletions_DeletesACopyAfterAFailure(t *testing.T) {
 	require.Len(t, failures, 1)
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }
+
+func TestRelease_LeavesAFailedDeletionForLater(t *testing.T) {
+	fs := disk.New()
+	d := openMember(t, fs, 1)
+	setApplied(t, d, 1, 1)
+	c, err := d.Copy(t.Context())
+	require.NoError(t, err)
+	hit := failFrom(fs, 0, true)
+	require.NoError(t, c.Release())
+	require.True(t, hit())
+	require.True(t, d.shared())
+
+	d.RetryDeletions(func(err error) { t.Error(err) })
+	require.False(t, d.shared())
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
+}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"etcd.alt/api/errs"
 )
 
 // restricted is a disk without hard links, on which sync_file_range(2) fails with syncTo.
@@ -94,6 +96,18 @@ func TestCopy_WithoutHardLinksExcludesOthersUntilItIsWritten(t *testing.T) {
 	check("reading")
 	require.NoError(t, errors.Join(c.Close(), d.Log.Close(), d.Close()))
 	require.Equal(t, map[string]bool{"admission": true, "writing": true, "reading": false}, excluded)
+}
+
+func TestCopy_WithoutHardLinksDoesNotBeginAfterTheStop(t *testing.T) {
+	o := onDisk(t.TempDir())
+	o.FS, o.Room = restricted{FS: vfs.Default}, func(int64) error { return errors.New("the copy has begun") }
+	d, err := Open(o)
+	require.NoError(t, err)
+	setApplied(t, d, 1, 1)
+	d.StopCopies()
+	_, err = d.Copy(t.Context())
+	require.ErrorIs(t, err, errs.Stopped)
+	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }
 
 // An error of the disk must not get lost: a later sync may not report it again.

@@ -56,5 +56,5 @@ func (b *Backup) Age() time.Duration { return b.copy.Age() }
 // WriteTo writes the file to w.
 func (b *Backup) WriteTo(w io.Writer) (int64, error) { return b.file.WriteTo(w) }
 
-// Close deletes the copy of the store.
-func (b *Backup) Close() error { return b.copy.Close() }
+// Close deletes the copy of the store. It returns an error if a read has found damage, but not if the deletion must be retried.
+func (b *Backup) Close() error { return b.copy.Release() }
