@@ -35,7 +35,7 @@ func Shown(spec string) string {
 	options := strings.Split(spec, ",")
 	for i, option := range options {
 		switch name, value, _ := strings.Cut(option, "="); {
-		case namesKey(name):
+		case namesKey(name) || !slices.Contains(optionNames, name) && resemblesOption(name, value):
 			options[i] = name + "=" + ShownPath(value)
 		case !slices.Contains(optionNames, name):
 			options[i] = ShownPath(option)
@@ -47,4 +47,9 @@ func Shown(spec string) string {
 // namesKey reports whether an option has the path of a key. With HS256, some users set pub-key to the secret, too.
 func namesKey(option string) bool {
 	return option == "priv-key" || option == "pub-key" || option == "other-secret"
+}
+
+// resemblesOption reports whether the parts before and after "=" are a name and a value, and not a secret in base64.
+func resemblesOption(name, value string) bool {
+	return len(name) < leastSecret && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz-_") == "" && strings.Trim(value, "=") != ""
 }

@@ -25,6 +25,17 @@ func TestShownPath_HidesOnlyPossibleSecrets(t *testing.T) {
 	}
 }
 
+func TestShown_KeepsTheNamesOfUnknownOptions(t *testing.T) {
+	for spec, want := range map[string]string{
+		"simple,token-ttl=300000s":              "simple,token-ttl=300000s",
+		"jwt,priv_key=q8Zr/1mK+w0Yc3/Xv7TtNw==": "jwt,priv_key=" + hiddenPath,
+		"jwt,abcdefghijklmn==":                  "jwt," + hiddenPath,
+		"jwt,Tr0ub4dor=and3horses":              "jwt," + hiddenPath,
+	} {
+		require.Equal(t, want, Shown(spec))
+	}
+}
+
 func TestNew_DoesNotPrintASecretThatReplacesItsPath(t *testing.T) {
 	const secret = "q8Zr/1mK+w0Yc3/Xv7TtNw=="
 	right := writeFile(t, "secret", []byte(secret))
