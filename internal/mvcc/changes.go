@@ -3,7 +3,6 @@ package mvcc
 import (
 	"errors"
 	"fmt"
-	"math"
 
 	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
@@ -23,7 +22,14 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 	if from > v.Revision {
 		return from, nil
 	}
-	last := min(v.Revision, from+int64(revisions)-1)
+	return v.changes(from, min(v.Revision, from+int64(revisions)-1), bytes, (*store.Records).Next, wanted, fn)
+}
+
+// skippedBytes is the least that a skipped change counts against the limit of bytes. A revision may have many changes.
+const skippedBytes = 256
+
+// changes is Changes for the revisions [from, last]. advance moves the cursor to the next change.
+func (v *View) changes(from, last int64, bytes int, advance func(*store.Records) bool, wanted func(key string) bool, fn func(*Change) bool) (next int64, err error) {
 	records := v.keyspace.store.Records(store.Revision{Main: from}, store.Revision{Main: last + 1})
 	defer records.Close()
 	// The cursor reads a snapshot of the store, so only a sweep that began before it was opened can have
@@ -33,7 +39,7 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 	}
 	var c Change
 	var tombstone []byte
-	for more := true; records.Next(); {
+	for more := true; advance(records); {
 		r := records.Revision()
 		if r.Main > c.Revision.Main && (!more || bytes <= 0) {
 			return r.Main, nil
@@ -44,7 +50,7 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 		}
 		c = Change{Revision: r, Tombstone: records.Tombstone(), key: view(key)}
 		if !wanted(c.key) {
-			bytes -= len(key)
+			bytes -= max(len(key), skippedBytes)
 			continue
 		}
 		if c.Tombstone { // its record has only the key
@@ -60,31 +66,6 @@ func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string)
 		return 0, fmt.Errorf("mvcc: changes from revision %d: %w", from, err)
 	}
 	return last + 1, nil
-}
-
-// QuietUntil returns a revision next ≥ from such that no key of a range has a change in [from, next). It uses only the
-// index, where each key and each version takes one of the steps. left is the number of unused steps.
-//
-// next is the revision of the first change, or v.Revision+1 if there is none. If the steps do not suffice, or a compaction has
-// reached from, next is from.
-func (v *View) QuietUntil(key, end []byte, from int64, steps int) (next int64, left int) {
-	next, left = max(from, v.Revision+1), steps-1
-	visit := func(_ string, head *version) bool {
-		for left--; left >= 0 && head.after(from-1); left-- {
-			next, head = min(next, head.main), head.older.Load()
-		}
-		return left >= 0
-	}
-	if s := newSpan(key, end); s.ranged {
-		v.tree.ascend(s, math.MinInt64, visit)
-	} else {
-		visit(s.lo, v.tree.get(s.lo))
-	}
-	// A deletion at the compacted revision is still a change, but its key may have left the index.
-	if left < 0 || from <= v.Compacted || from <= v.keyspace.sweeping.Load() {
-		return from, 0
-	}
-	return next, left
 }
 
 // changeAt returns the key and the size of the record at a cursor, from its entry. The key is valid until the cursor moves.

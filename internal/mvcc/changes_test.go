@@ -112,7 +112,7 @@ func TestChanges_AreThoseOfTheUpdates(t *testing.T) {
 				want, read = atLast(want, from), atLast(read, from)
 			}
 			require.Equal(t, want, read, "seed %d, from %d", seed, from)
-			checkQuietUntil(t, view, from, want, r)
+			checkAgenda(t, view, from, want, r)
 		}
 		if view.Compacted > 1 {
 			_, err = view.Changes(view.Compacted-1, 10, 10, allKeys, func(*Change) bool { return true })
@@ -120,50 +120,6 @@ func TestChanges_AreThoseOfTheUpdates(t *testing.T) {
 		}
 		require.NoError(t, s.Close())
 	}
-}
-
-// checkQuietUntil compares the result for a random key or range with the changes since revision from.
-func checkQuietUntil(t *testing.T, v *View, from int64, changes []told, r *rand.Rand) {
-	t.Helper()
-	key := fmt.Sprint("k", r.IntN(25))
-	end := []string{"", key + "~", "\x00"}[r.IntN(3)]
-	want := v.Revision + 1
-	for _, c := range changes {
-		if c.key == key || c.key > key && (end == "\x00" || c.key < end) {
-			want = min(want, c.main)
-		}
-	}
-	if from == v.Compacted {
-		want = from
-	}
-	const plenty = 10_000
-	next, left := v.QuietUntil([]byte(key), []byte(end), from, plenty)
-	require.Equal(t, want, next)
-	next, _ = v.QuietUntil([]byte(key), []byte(end), from, r.IntN(plenty-left))
-	require.Equal(t, from, next, "with too few steps")
-}
-
-// A sweep shortens the chains of versions that older views share.
-func TestQuietUntil_SkipsNothingThatASweepHasHidden(t *testing.T) {
-	s := open(t, disk.New())
-	u, err := Load(s, 1, 1<<12)
-	require.NoError(t, err)
-	for _, key := range []string{"other", "k", "k"} {
-		u.Put([]byte(key), nil, 0)
-		u.End()
-	}
-	old := commit(t, s, u)
-	require.NoError(t, u.Compact(4))
-	commit(t, s, u)
-	for range 20 {
-		b := s.NewBatch()
-		_, err = u.Sweep(b, 50)
-		require.NoError(t, err)
-		require.NoError(t, b.Commit())
-	}
-	next, _ := old.QuietUntil([]byte("k"), nil, 2, 100)
-	require.EqualValues(t, 2, next)
-	require.NoError(t, s.Close())
 }
 
 // atLast removes the changes of a revision that a later change of the same revision

@@ -73,7 +73,6 @@ func (h *Hub) slice(s *Stream, f *finding) (newest, open bool) {
 		s.sink.End(err) // s.behind stays set, so that no other goroutine uses s.found
 		return false, false
 	default:
-		next = f.skip(next)
 		s.tell(f, next)
 		s.sink.Flush()
 		s.share *= 2
@@ -164,7 +163,7 @@ func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {
 	f := s.found
 	// Cancelled watchers must leave the list, or their events would count against the limits of the slice.
 	if !slices.Equal(f.list, served) {
-		f.list, f.index, f.dense = slices.Clone(served), nil, false
+		f.list, f.index, f.search = slices.Clone(served), nil, search{credit: searchSteps}
 	}
 	f.view, f.from, f.bytes = view, f.start(view.Revision), 0
 	h.mu.batches++

@@ -28,8 +28,7 @@ type finding struct {
 	ahead mvcc.HistoryAhead
 	// recent is set for every second slice. See start.
 	recent bool
-	dense  bool            // the watchers in list have too many keys or changes for searchSteps
-	empty  int             // consecutive slices without events
+	search search          // for the watchers in list
 	last   map[string]past // by key, if a watcher wants previous records
 }
 
@@ -133,65 +132,23 @@ func (f *finding) reads(key string) (record, previous bool) {
 	})
 }
 
-// searchSteps limits the steps in the index with which a slice begins. Reading a single revision counts as seekSteps.
-const searchSteps, seekSteps = 512, 32
-
-// changes is mvcc.View.Changes for the slice. It first asks the index for the revisions that change watched keys, and reads
-// only these. If the steps run out, it scans the history. A short history gets fewer steps, because its scan is cheap.
+// changes is mvcc.View.Changes for the slice. It reads only the changes of watched keys if the index shows them, and
+// otherwise scans the history.
 func (f *finding) changes(watched func(key string) bool, fn func(*mvcc.Change) bool) (next int64, err error) {
-	room, more := sliceRead, true
-	countKey := func(key string) bool {
-		room -= len(key)
-		return watched(key)
+	s := &f.search
+	if s.agenda.Covers(f.view, f.from) || f.from == f.lowest(0) && s.renew(f.view, f.list, f.from) {
+		return f.view.ListedChanges(&s.agenda, f.from, sliceRead, watched, fn)
 	}
-	countRecord := func(c *mvcc.Change) bool {
-		room -= len(c.Record)
-		more = fn(c) && more
-		return more
-	}
-	next = f.from
-	for steps := int(min(f.view.Revision-next, searchSteps)); !f.dense && steps > seekSteps; steps -= seekSteps {
-		if next, steps = f.quietUntil(next, steps); steps == 0 {
-			break
+	others := int64(0)
+	next, err = f.view.Changes(f.from, sliceRevisions, sliceRead, func(key string) bool {
+		if watched(key) {
+			return true
 		}
-		next, err = f.view.Changes(next, 1, room, countKey, countRecord)
-		if err != nil || !more || room <= 0 || next > f.view.Revision {
-			return next, err
-		}
-	}
-	f.dense = true
-	return f.view.Changes(next, sliceRevisions, room, watched, fn)
-}
-
-// skip extends a slice that ends before revision next, and returns the new end. If the slice has no events, the
-// index may show that the watched keys are quiet for much longer. The search takes about as long as the empty slices
-// before it, and is repeated when their number has doubled.
-func (f *finding) skip(next int64) int64 {
-	if f.batch.events.len() > 0 {
-		f.empty = 0
-		return next
-	}
-	if f.empty++; f.empty&(f.empty-1) != 0 {
-		return next
-	}
-	next, _ = f.quietUntil(next, f.empty*sliceRevisions)
-	return next
-}
-
-// quietUntil is mvcc.View.QuietUntil for all watchers that the slice serves. If the steps do not suffice, it returns from and 0.
-func (f *finding) quietUntil(from int64, steps int) (next int64, left int) {
-	next = f.view.Revision + 1
-	for _, w := range f.list {
-		if next > from && f.serves(w) {
-			key, end := w.keys()
-			quiet, left := f.view.QuietUntil(key, end, max(from, w.next), steps)
-			if left == 0 {
-				return from, 0
-			}
-			next, steps = min(next, quiet), left
-		}
-	}
-	return max(from, next), steps
+		others++
+		return false
+	}, fn)
+	s.scanned(others, next-f.from)
+	return next, err
 }
 
 // complete adds the previous record to the event for c, if a watcher wants that record. The

@@ -43,12 +43,12 @@ func TestCatchUp_SkipsTheHistoryOfOtherKeys(t *testing.T) {
 	for r.hub.Next() {
 		turns++
 	}
-	require.Equal(t, []string{"1@20481 p/a=v@16386", "0@36866 k=v@32771"}, hear(s))
-	require.Equal(t, 5, turns, "two slices with events, and an empty one for each gap")
+	require.Equal(t, []string{"1@49156 p/a=v@16386", "0@49156 k=v@32771"}, hear(s))
+	require.Equal(t, 4, turns, "three scans pay for the search")
 }
 
 func TestCatchUp_FindsFewChangesByTheIndex(t *testing.T) {
-	for _, changes := range []int{0, 3, searchSteps / seekSteps, searchSteps} {
+	for _, changes := range []int{0, 3, 500, searchSteps} {
 		r := newRig(t)
 		var want []int64
 		for i := range changes + 1 {
@@ -62,7 +62,7 @@ func TestCatchUp_FindsFewChangesByTheIndex(t *testing.T) {
 		r.commit()
 		s, stream := r.client(1 << 30)
 		stream.Create(Request{Key: []byte("k"), Start: 1})
-		if r.hub.Next(); changes <= 3 {
+		if r.hub.Next(); changes < searchSteps {
 			require.Zero(t, r.hub.Stats().Slow, "one slice is enough")
 		}
 		r.settle()

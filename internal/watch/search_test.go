@@ -105,7 +105,9 @@ func (h sparse) replay(requests []Request, scan bool) {
 		c.stream.Create(r)
 	}
 	for f, _ := c.stream.plan(); f != nil; f, _ = c.stream.plan() {
-		f.dense = scan
+		if scan {
+			f.search = search{}
+		}
 		h.disturb() // the slice keeps its view
 		h.hub.slice(c.stream, f)
 		f.end(h.hub)
@@ -128,26 +130,23 @@ func (h sparse) replay(requests []Request, scan bool) {
 
 func TestCatchUp_SearchKeepsTheLimitsOfASlice(t *testing.T) {
 	for name, c := range map[string]struct {
-		value, otherKey int
-		filtered        bool
+		value    int
+		filtered bool
 	}{
 		"events":           {value: sliceBytes},
 		"filtered records": {value: sliceRead, filtered: true},
-		"other keys":       {otherKey: sliceRead},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			r.update.Put(make([]byte, 1+c.otherKey), nil, 0)
 			revision := r.put("k", strings.Repeat("v", c.value))
-			for range searchSteps {
-				r.put("other", "")
-			}
+			r.put("k", "")
 			r.commit()
 			_, stream := r.client(1 << 30)
 			stream.Create(Request{Key: []byte("k"), Start: 1, NoPut: c.filtered})
 			f, _ := stream.plan()
 			next, err := f.read(maxMatches)
 			require.NoError(t, err)
+			require.True(t, f.search.agenda.Covers(r.view, next))
 			require.Equal(t, revision+1, next)
 		})
 	}
@@ -165,8 +164,54 @@ func TestCatchUp_SearchesAgainOnlyForOtherWatchers(t *testing.T) {
 		f, _ := stream.plan()
 		_, err := f.read(maxMatches)
 		require.NoError(t, err)
-		require.Equal(t, k == "busy", f.dense)
+		require.Equal(t, k == "quiet", f.search.agenda.Covers(r.view, 1))
 		stream.Cancel(int64(id))
+	}
+}
+
+// replayed runs a watcher until it is live. It returns the number of its events, and the revisions that were scanned for it.
+func replayed(r *rig, request Request) (events int, scanned int64) {
+	s, stream := r.client(1 << 30)
+	stream.Create(request)
+	for f, _ := stream.plan(); f != nil; f, _ = stream.plan() {
+		r.hub.slice(stream, f)
+		if !f.search.agenda.Covers(f.view, f.from) {
+			scanned += f.list[0].next - f.from
+		}
+		f.end(r.hub)
+	}
+	return len(eventRevisions(s)), scanned
+}
+
+// After a restart, all clients resume at once. None of them may need a scan of the whole history.
+func TestCatchUp_ScansLittleOfTheHistoryOfOtherKeys(t *testing.T) {
+	const every = 32
+	for name, c := range map[string]struct{ changes, keys, width, mostScanned int }{
+		"one key with many versions": {changes: 48_000, keys: 1, width: 1},
+		"more keys than steps":       {changes: 96_000, keys: 3000, width: 1, mostScanned: 20_000},
+		"large transactions":         {changes: 96_000, keys: 3000, width: 128, mostScanned: 20_000},
+		"one large revision":         {changes: 2000, keys: 1, width: 2000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			want := 0
+			for i := range c.changes {
+				if i%every == 0 && (c.width < c.changes || i == every) {
+					r.update.Put(fmt.Append(nil, "p/", want%c.keys), nil, 0)
+					want++
+				} else {
+					r.update.Put(fmt.Append(nil, "other/", i), nil, 0)
+				}
+				if (i+1)%c.width == 0 {
+					r.update.End()
+				}
+			}
+			r.commit()
+			r.settle()
+			events, scanned := replayed(r, Request{Key: []byte("p/"), End: []byte("p0"), Start: 1})
+			require.Equal(t, want, events)
+			require.LessOrEqual(t, int(scanned)*c.width, c.mostScanned)
+		})
 	}
 }
 
