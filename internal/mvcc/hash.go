@@ -270,7 +270,7 @@ func (h *hashing) add(r store.Revision, tombstone bool, record []byte) error {
 		if err != nil {
 			return err
 		}
-		if v := h.view.tree.get(view(kv.key)).liveAt(h.liveAt); v == nil || v.revision() != r {
+		if v := h.view.get(view(kv.key), h.liveAt); v == nil || v.revision() != r {
 			return nil
 		}
 	}

@@ -69,6 +69,19 @@ func TestShortcuts_ServeReadsUntilASweep(t *testing.T) {
 	require.Empty(t, v.keyspace.shortcuts.get("k"))
 }
 
+// Until the sweep, a hash looks for the live version of each record below the compacted revision.
+func TestShortcuts_ServeTheHash(t *testing.T) {
+	v, _ := withVersions(t, 4*nearVersions)
+	unswept := *v
+	unswept.Compacted = 9
+	want, err := unswept.Hash(9)
+	require.NoError(t, err)
+	unswept.get("k", 2*nearVersions).older.Store(nil) // a search from the newest version would end here
+	got, err := unswept.Hash(9)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}
+
 // BenchmarkOldVersion reads random versions of a key that has a million.
 func BenchmarkOldVersion(b *testing.B) {
 	v, _ := withVersions(b, 1_000_000)
