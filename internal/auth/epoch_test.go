@@ -67,3 +67,19 @@ func TestEpoch_EndsWithEachLoss(t *testing.T) {
 	}
 	require.Positive(t, continued)
 }
+
+// A role from upstream's etcd may have a range twice. A grant replaces both permissions.
+func TestEpoch_ContinuesAfterARepeatedGrantUnlessItReplacesMore(t *testing.T) {
+	s := newBook(t)
+	b := s.store.NewBatch()
+	defer b.Discard()
+	write, read := &authpb.Permission{PermType: authpb.Permission_WRITE, Key: []byte("k")}, &authpb.Permission{Key: []byte("k")}
+	for _, had := range [][]*authpb.Permission{{write}, {write, read}} {
+		s.setRole(b, &Role{Name: "r", Permissions: had})
+		s.changed(b)
+		old := s.View()
+		require.NoError(t, s.GrantPermission(b, "r", write))
+		require.Equal(t, old.Revision+1, s.View().Revision)
+		require.Equal(t, len(had) == 1, s.View().Epoch() == old.Epoch())
+	}
+}

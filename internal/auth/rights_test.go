@@ -43,9 +43,10 @@ func TestExtends_HoldsAfterAdditionsAndNeverAfterALoss(t *testing.T) {
 			_ = s.RevokePermission(b, name, key, nil)
 		default:
 			if role, ok := s.roles.Lookup(name); ok {
-				_, replaces := role.find(key, nil)
-				adds = !replaces
-				require.NoError(t, s.GrantPermission(b, name, &authpb.Permission{PermType: authpb.Permission_Type(dice.IntN(3)), Key: key}))
+				p := &authpb.Permission{PermType: authpb.Permission_Type(dice.IntN(3)), Key: key}
+				i, replaces := role.find(key, nil)
+				adds = !replaces || role.Permissions[i].PermType == p.PermType
+				require.NoError(t, s.GrantPermission(b, name, p))
 			}
 		}
 		now := s.View().Rights("u")

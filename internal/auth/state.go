@@ -248,7 +248,8 @@ func (s *State) GrantPermission(b *store.Batch, name string, p *authpb.Permissio
 	i, replaces := old.find(p.Key, p.RangeEnd)
 	role := &Role{Name: old.Name, Permissions: slices.Insert(old.without(p.Key, p.RangeEnd), i, given)}
 	s.setRole(b, role)
-	if replaces {
+	// Provisioning tools repeat their grants. A repetition removes no right, so no watcher needs a check.
+	if replaces && (old.Permissions[i].PermType != p.PermType || len(role.Permissions) < len(old.Permissions)) {
 		s.changed(b)
 	} else {
 		role.base = old.origin()
