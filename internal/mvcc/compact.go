@@ -181,9 +181,9 @@ func (u *Update) Sweep(b *store.Batch, n int) (more bool, err error) {
 	}
 	more = u.sweepTo(front.revision, b, n)
 	if !g.due(front.revision) {
+		u.keyspace.shortcuts.trim(front.revision)
 		g.compactions = g.compactions[1:]
 		u.swept.Compactions++
-		u.keyspace.shortcuts.reset()
 		more = len(g.compactions) > 0
 	}
 	return more, nil

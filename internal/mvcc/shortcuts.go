@@ -31,7 +31,7 @@ func (s *shortcuts) at(key string, head *version, main int64) *version {
 		return v
 	}
 	known := s.get(key)
-	i := sort.Search(len(known), func(i int) bool { return !known[i].after(main) })
+	i := countAfter(known, main)
 	if i > 0 && known[i-1].main < v.main {
 		v = known[i-1]
 	}
@@ -60,9 +60,21 @@ func (s *shortcuts) set(key string, list []*version) {
 	s.mu.byKey[strings.Clone(key)] = list
 }
 
-// reset drops all shortcuts, so that swept versions can be freed.
-func (s *shortcuts) reset() {
+// trim drops the shortcuts at or below a swept revision, so that their versions can be freed. Without the others, each
+// compaction would walk the whole chains again.
+func (s *shortcuts) trim(swept int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.byKey = nil
+	old := s.mu.byKey
+	s.mu.byKey = map[string][]*version{} // a map never shrinks
+	for key, known := range old {
+		if n := countAfter(known, swept); n > 0 {
+			s.mu.byKey[key] = slices.Clone(known[:n])
+		}
+	}
+}
+
+// countAfter returns the number of shortcuts that are newer than revision main.
+func countAfter(known []*version, main int64) int {
+	return sort.Search(len(known), func(i int) bool { return !known[i].after(main) })
 }

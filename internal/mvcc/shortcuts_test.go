@@ -27,14 +27,14 @@ func TestShortcuts_FindTheVersionOfAPlainSearch(t *testing.T) {
 }
 
 // withVersions returns a view in which the key "k" was written in each revision from 2 to n+1.
-func withVersions(t testing.TB, n int) (v *View, compact func()) {
+func withVersions(t testing.TB, n int) (v *View, compact func(revision int64)) {
 	s, u := withKeys(t, 0)
 	for range n {
 		u.Put([]byte("k"), nil, 0)
 		u.End()
 	}
-	return commit(t, s, u), func() {
-		require.NoError(t, u.Compact(u.Revision()))
+	return commit(t, s, u), func(revision int64) {
+		require.NoError(t, u.Compact(revision))
 		commit(t, s, u)
 		b := s.NewBatch()
 		sweep(t, u, b)
@@ -65,7 +65,11 @@ func TestShortcuts_ServeReadsUntilASweep(t *testing.T) {
 		require.Equal(t, [][]byte{want}, must(v.Range(r)).KVs)
 	}
 	middle.older.Store(older)
-	compact()
+	compact(middle.main)
+	kept := v.keyspace.shortcuts.get("k")
+	require.NotEmpty(t, kept)
+	require.Greater(t, kept[len(kept)-1].main, middle.main)
+	compact(v.Revision)
 	require.Empty(t, v.keyspace.shortcuts.get("k"))
 }
 
