@@ -2,6 +2,7 @@ package grpcproxy
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -123,6 +124,11 @@ func (r *response) body() []byte {
 	if r.reason != "" {
 		b = protowire.AppendString(protowire.AppendTag(b, fieldReason, protowire.BytesType), r.reason)
 	}
+	size := 0
+	for _, e := range r.events {
+		size += len(e.field)
+	}
+	b = slices.Grow(b, size)
 	for _, e := range r.events {
 		b = append(b, e.field...)
 	}
