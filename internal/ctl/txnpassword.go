@@ -11,8 +11,17 @@ func (t *tool) readLeadingPassword() error {
 	if !t.global.lacksPassword() || t.onTerminal() {
 		return nil
 	}
-	if line := t.peekLine(maxPassword + len("\r\n")); len(line) > maxPassword || beginsTxn(line) {
+	line := t.peekLine(maxPassword + len("\r\n"))
+	if len(line) > maxPassword {
 		return nil
+	}
+	line = strings.TrimSpace(line)
+	if _, err := parseCompare(line); err == nil || line == "" {
+		return nil
+	}
+	// A cluster without authentication accepts any password. A mistyped comparison would then be lost without an error.
+	if attemptedTxn.MatchString(line) {
+		return badInput("malformed comparison in the first line; if that line is the password, send it after the transaction")
 	}
 	_, _, err := t.credentials()
 	return err
@@ -30,12 +39,9 @@ func (t *tool) peekLine(limit int) string {
 }
 
 // attemptedTxn matches a comparison, also with a typing error, and an operation without the empty line before it.
-var attemptedTxn = regexp.MustCompile(`\("|\)\s*[=!<>~]|\s[=!<>~]+\s|^(put|get|del)\s`)
-
-// beginsTxn reports whether the first line of stdin is meant as a part of a transaction. In doubt it returns true. A cluster
-// without authentication accepts any password, so a comparison that is taken for one would be lost without an error.
-func beginsTxn(line string) bool {
-	line = strings.TrimSpace(line)
-	_, err := parseCompare(line)
-	return line == "" || err == nil || attemptedTxn.MatchString(line)
-}
+var attemptedTxn = regexp.MustCompile(strings.Join([]string{
+	`^(val|value|ver|version|c|create|m|mod|lease)\s*["(\[]`,
+	`^(val|value|ver|version|create|mod|lease|put|get|del)\s`,
+	`^\w+\s*\(("|.*\)\s*[=!<>~])`,
+	`\s[=!<>~]+\s`,
+}, "|"))

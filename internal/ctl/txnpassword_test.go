@@ -17,7 +17,7 @@ func withoutPassword(t *testing.T, stdin io.Reader, stdout io.Writer) *tool {
 }
 
 func TestTxn_FindsThePasswordBeforeOrAfterIt(t *testing.T) {
-	for _, password := range []string{"pw", "correct horse", "q8Zr/1mK+w==", `a(b)c"d`, strings.Repeat("p", maxPassword-len("\n"))} {
+	for _, password := range []string{"pw", "correct horse", "q8Zr/1mK+w==", `a(b)c"d`, `Xk3)!q9("Lm`, strings.Repeat("p", maxPassword-len("\n"))} {
 		for _, compares := range []string{"", "value(\"a\") = \"b\"\n", "ver(a)=0\r\n", `value("a") != "` + strings.Repeat("x", 5000) + "\"\n"} {
 			txn := compares + "\nput a c\n\n\n"
 			for _, stdin := range []string{password + "\n" + txn, txn + password + "\n", txn + password} {
@@ -37,9 +37,11 @@ func TestTxn_FindsThePasswordBeforeOrAfterIt(t *testing.T) {
 func TestTxn_TakesNoMistypedComparisonForThePassword(t *testing.T) {
 	for _, line := range []string{
 		`valeu("a") = "b"`, `value("a"="b"`, `value(a)==b`, `value(a)>=b`, `value "a" = "b"`, `mod(a) > x`, `value("a")`, "put a b",
+		`value "a"="b"`, `value["a"]=="b"`, `mod(a) 5`, `Value(a)=b`, `valeu a != b`,
 	} {
 		_, err := withoutPassword(t, strings.NewReader(line+"\n\nput a c\n\n\npw\n"), io.Discard).readTxn(false)
-		require.ErrorContains(t, err, line)
+		require.ErrorContains(t, err, "malformed comparison", line)
+		require.NotContains(t, err.Error(), line, "it may be a password")
 	}
 }
 
