@@ -92,6 +92,9 @@ func (a *Agenda) index(revision int64) int {
 	return i
 }
 
+// seekSteps is about the number of steps of a cursor that take as long as one seek.
+const seekSteps = 8
+
 // ListedChanges is like Changes, but reads only the changes of an agenda, up to the end of its span. The agenda must cover from.
 func (v *View) ListedChanges(a *Agenda, from int64, bytes int, wanted func(key string) bool, fn func(*Change) bool) (next int64, err error) {
 	listed := a.changes[a.index(from):]
@@ -100,9 +103,14 @@ func (v *View) ListedChanges(a *Agenda, from int64, bytes int, wanted func(key s
 			return false
 		}
 		due := listed[0]
-		if listed = listed[1:]; records.Revision().Compare(due) < 0 { // a seek costs more than a step
-			records.SkipTo(due)
-			return records.Next()
+		listed = listed[1:]
+		for steps := int64(0); records.Revision().Compare(due) < 0; steps++ {
+			if max(steps, due.Main-records.Revision().Main) >= seekSteps {
+				records.SkipTo(due)
+			}
+			if !records.Next() {
+				return false
+			}
 		}
 		return true
 	}
