@@ -8,11 +8,10 @@ import (
 )
 
 const (
-	// nearVersions is how many versions a search passes before it uses shortcuts. A read that is made while entries are
-	// applied passes no more.
-	nearVersions = maxAppliedVisits
+	// nearVersions is how many versions a search passes before it uses shortcuts. Each may be a miss of the processor's cache.
+	nearVersions = 16
 	// shortcutStep is the least number of versions between two shortcuts.
-	shortcutStep = 128
+	shortcutStep = 32
 )
 
 // shortcuts leads into long chains of versions. Without them, reading the whole history of a key takes quadratic

@@ -55,9 +55,9 @@ func previousOf(t testing.TB, v *View, revision int64) (record []byte) {
 }
 
 func TestShortcuts_ServeReadsUntilASweep(t *testing.T) {
-	v, compact := withVersions(t, 4*nearVersions)
+	v, compact := withVersions(t, 16*shortcutStep)
 	previousOf(t, v, 3)
-	middle := v.get("k", 2*nearVersions)
+	middle := v.get("k", 8*shortcutStep)
 	older := middle.older.Swap(nil) // a search from the newest version would end here
 	want := newKeyValue([]byte("k"), 2, 9, 8, nil, 0)
 	require.Equal(t, want, previousOf(t, v, 10))
@@ -75,12 +75,12 @@ func TestShortcuts_ServeReadsUntilASweep(t *testing.T) {
 
 // Until the sweep, a hash looks for the live version of each record below the compacted revision.
 func TestShortcuts_ServeTheHash(t *testing.T) {
-	v, _ := withVersions(t, 4*nearVersions)
+	v, _ := withVersions(t, 16*shortcutStep)
 	unswept := *v
 	unswept.Compacted = 9
 	want, err := unswept.Hash(9)
 	require.NoError(t, err)
-	unswept.get("k", 2*nearVersions).older.Store(nil) // a search from the newest version would end here
+	unswept.get("k", 8*shortcutStep).older.Store(nil) // a search from the newest version would end here
 	got, err := unswept.Hash(9)
 	require.NoError(t, err)
 	require.Equal(t, want, got)
