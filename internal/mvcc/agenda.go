@@ -9,7 +9,7 @@ import (
 	"etcd.alt/internal/store"
 )
 
-// agendaChanges limits the changes of an Agenda. Each takes 16 bytes.
+// agendaChanges limits the changes of an Agenda, unless they belong to one revision. Each takes 16 bytes.
 const agendaChanges = 1024
 
 // Agenda lists the changes of some keys in a span of revisions, so that View.ListedChanges can skip all others. It stays
@@ -40,11 +40,21 @@ type Interest struct {
 // If the steps do not suffice, or a compaction has reached from, the results are the zero values.
 func (v *View) Agenda(interests iter.Seq[Interest], from int64, steps int) (a Agenda, left int) {
 	a, left = Agenda{keyspace: weak.Make(v.keyspace), from: from, until: v.Revision + 1}, steps
+	room := 2 * agendaChanges
+	add := func(r store.Revision) {
+		if r.Main >= a.until {
+			return
+		}
+		if a.changes = append(a.changes, r); len(a.changes) >= room {
+			a.trim()
+			room = 2 * max(agendaChanges, len(a.changes))
+		}
+	}
 	for in := range interests {
 		before := max(from, in.From) - 1
 		visit := func(_ string, head *version) bool {
 			for left--; left >= 0 && head.after(before); left-- {
-				a.add(head.revision())
+				add(head.revision())
 				head = head.older.Load()
 			}
 			return left >= 0
@@ -67,24 +77,18 @@ func (v *View) Agenda(interests iter.Seq[Interest], from int64, steps int) (a Ag
 	return a, left
 }
 
-// add adds a change, in any order.
-func (a *Agenda) add(r store.Revision) {
-	if r.Main >= a.until {
-		return
-	}
-	if a.changes = append(a.changes, r); len(a.changes) >= 2*agendaChanges {
-		a.trim()
-	}
-}
-
-// trim sorts the changes. If there are too many, it ends the span after the last revision that fits completely.
+// trim sorts the changes. If there are too many, it ends the span after the last revision that fits completely, or after the
+// first one with a change.
 func (a *Agenda) trim() {
 	slices.SortFunc(a.changes, store.Revision.Compare)
 	if a.changes = slices.Compact(a.changes); len(a.changes) > agendaChanges {
-		a.until = a.changes[agendaChanges].Main
+		a.until = max(a.changes[agendaChanges].Main, a.changes[0].Main+1)
 		a.changes = a.changes[:a.index(a.until)]
 	}
 }
+
+// Large reports whether the agenda has more changes than usual, which then belong to one revision.
+func (a *Agenda) Large() bool { return len(a.changes) > agendaChanges }
 
 // index returns the position of the first change at or after a revision.
 func (a *Agenda) index(revision int64) int {

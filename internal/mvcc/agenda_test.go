@@ -60,7 +60,7 @@ func checkAgenda(t *testing.T, v *View, from int64, changes []told, r *rand.Rand
 
 func TestAgenda_EndsAfterTheLastRevisionThatFits(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	for _, width := range []int{1, 7, agendaChanges, agendaChanges + 1} {
+	for _, width := range []int{1, 7, agendaChanges, agendaChanges + 1, 5 * agendaChanges} {
 		s := open(t, disk.New())
 		u, err := Load(s, 1, 1<<12)
 		require.NoError(t, err)
@@ -75,7 +75,8 @@ func TestAgenda_EndsAfterTheLastRevisionThatFits(t *testing.T) {
 		keys := Interest{Key: []byte("k"), End: []byte("l")}
 		a, _ := v.Agenda(interestIn(keys, keys), 2, plentySteps)
 		got, next := listed(t, v, &a, 2, r)
-		revisions := agendaChanges / width
+		revisions := max(1, agendaChanges/width)
+		require.Equal(t, width > agendaChanges, a.Large())
 		require.EqualValues(t, 2+revisions, next)
 		require.Len(t, got, revisions*width)
 		require.NoError(t, s.Close())

@@ -73,9 +73,11 @@ func (h *Hub) slice(s *Stream, f *finding) (newest, open bool) {
 		s.sink.End(err) // s.behind stays set, so that no other goroutine uses s.found
 		return false, false
 	default:
-		s.tell(f, next)
-		s.sink.Flush()
 		s.share *= 2
+		if unserved := s.tell(f, next); unserved > 0 { // their events were found in vain
+			s.share = max(1, len(f.list)-unserved)
+		}
+		s.sink.Flush()
 		f.recent = !f.recent
 		newest = next > f.view.Revision
 	}
@@ -158,7 +160,7 @@ const mostServed = 8192
 func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {
 	h := s.h
 	if s.found == nil {
-		s.found = &finding{}
+		s.found = &finding{wide: &h.wide}
 	}
 	f := s.found
 	// Cancelled watchers must leave the list, or their events would count against the limits of the slice.
@@ -174,8 +176,9 @@ func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {
 	return f
 }
 
-// tell offers the responses of the slice while the sink has room, and advances the watchers.
-func (s *Stream) tell(f *finding, next int64) {
+// tell offers the responses of the slice while the sink has room, and advances the watchers. It returns the number of watchers
+// for which there was no room.
+func (s *Stream) tell(f *finding, next int64) (unserved int) {
 	h, b := s.h, f.batch
 	// Clients resume after the revision in the header, so it must not be ahead of the slice.
 	header, reached := s.sink.Header(), min(next-1, f.view.Revision)
@@ -197,7 +200,7 @@ func (s *Stream) tell(f *finding, next int64) {
 		}
 		switch s.offer(b.out, messages, left[:n], next) {
 		case full:
-			return
+			return len(left)
 		case taken:
 			h.events.Add(uint64(events))
 			left = left[n:]
@@ -208,6 +211,7 @@ func (s *Stream) tell(f *finding, next int64) {
 	h.mu.Lock()
 	s.overtaking = 0
 	h.mu.Unlock()
+	return 0
 }
 
 // withinReach cancels a watcher of the batch if it does not allow fragments and its events exceed Hub.largest

@@ -29,6 +29,7 @@ type finding struct {
 	// recent is set for every second slice. See start.
 	recent bool
 	search search          // for the watchers in list
+	wide   *wideRevisions  // of the hub
 	last   map[string]past // by key, if a watcher wants previous records
 }
 
@@ -69,6 +70,9 @@ func (f *finding) end(h *Hub) {
 	f.batch.reset(0)
 	h.spare.Put(f.batch)
 	f.batch, f.last, f.view = nil, nil, nil
+	if f.search.agenda.Large() {
+		f.search.agenda = mvcc.Agenda{}
+	}
 }
 
 // errTooMuch means that a slice has more (event, watcher) pairs than Hub.matches allows. The next slice serves
@@ -136,7 +140,7 @@ func (f *finding) reads(key string) (record, previous bool) {
 // otherwise scans the history.
 func (f *finding) changes(watched func(key string) bool, fn func(*mvcc.Change) bool) (next int64, err error) {
 	s := &f.search
-	if s.agenda.Covers(f.view, f.from) || f.from == f.lowest(0) && s.renew(f.view, f.list, f.from) {
+	if s.agenda.Covers(f.view, f.from) || f.from == f.lowest(0) && s.renew(f.view, f.list, f.from, f.wide.ahead(f.from)) {
 		return f.view.ListedChanges(&s.agenda, f.from, sliceRead, watched, fn)
 	}
 	others := int64(0)
@@ -148,6 +152,7 @@ func (f *finding) changes(watched func(key string) bool, fn func(*mvcc.Change) b
 		return false
 	}, fn)
 	s.scanned(others, next-f.from)
+	f.wide.note(next-1, others)
 	return next, err
 }
 

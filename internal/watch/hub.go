@@ -45,6 +45,7 @@ type Hub struct {
 	active  atomic.Bool // there are watchers
 	inbox   inbox
 	lagging backlog
+	wide    wideRevisions
 	chunk   int // bytes that are offered to a sink at once
 	largest int // limit of the bytes of a response
 	matches int // limit of the pairs (event, watcher) in one batch

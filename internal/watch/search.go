@@ -33,9 +33,10 @@ func (s *search) scanned(others, revisions int64) {
 }
 
 // renew makes a new agenda if the credit allows, and reports whether that has succeeded. from is the lowest cursor of the watchers.
-func (s *search) renew(v *mvcc.View, list []*watcher, from int64) bool {
+// wide is the number of changes that the next scan is known to meet. It adds to the credit of this search only.
+func (s *search) renew(v *mvcc.View, list []*watcher, from, wide int64) bool {
 	scan := min(v.Revision-from, mostCredit) * max(s.width, 1) // about the changes that are left
-	steps := int(min(int64(s.credit), max(scan, fewestSteps)))
+	steps := int(min(int64(s.credit), max(scan, fewestSteps)) + min(wide, mostCredit))
 	if steps <= s.cost || from <= v.Compacted {
 		return false
 	}
@@ -49,7 +50,7 @@ func (s *search) renew(v *mvcc.View, list []*watcher, from int64) bool {
 	var left int
 	s.agenda, left = v.Agenda(interests, from, steps)
 	s.cost = steps - left
-	s.credit -= s.cost
+	s.credit = max(0, s.credit-s.cost)
 	s.earn(s.agenda.Skipped())
 	if !s.agenda.Covers(v, from) {
 		s.cost *= 2

@@ -232,3 +232,23 @@ func TestCatchUp_SearchFindsADeletionAtTheCompactedRevision(t *testing.T) {
 		require.Equal(t, []int64{revision}, eventRevisions(s))
 	}
 }
+
+// Each tenant watches its own keys, and one request deletes those of all tenants.
+func TestCatchUp_OnlyOneStreamScansAWideRevision(t *testing.T) {
+	const tenants, keys = 16, 1200
+	r := newRig(t)
+	for i := range tenants * keys {
+		r.put(fmt.Sprintf("t/%02d/%d", i%tenants, i), "")
+	}
+	r.commit()
+	revision := r.delete("t/", "t0")
+	b := r.store.NewBatch() // the rig would take long to record this revision
+	r.update.Save(b)
+	require.NoError(t, b.Commit())
+	r.view = r.update.Publish()
+	for i := range 3 {
+		events, scanned := replayed(r, Request{Key: fmt.Appendf(nil, "t/%02d/", i), End: fmt.Appendf(nil, "t/%02d0", i), Start: revision})
+		require.Equal(t, keys, events)
+		require.Equal(t, i == 0, scanned > 0, "tenant %d", i)
+	}
+}

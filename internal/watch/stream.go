@@ -63,7 +63,7 @@ type Stream struct {
 	found *finding // of the last slice; CatchUp uses its fields without the lock
 
 	// The fields from here on belong to CatchUp, which never runs concurrently for one stream.
-	share int
+	share int // the most watchers of the next slice; no limit unless it is positive
 	turns int // slices for the watchers at the front of lagging
 }
 
