@@ -186,7 +186,7 @@ func TestBudget_MissingResultsFail(t *testing.T) {
 	b := &suite{keys: 1_000_000, peer: kind{Name: "etcd"}}
 	lines, ok := judge(b.limits(), results{})
 	require.False(t, ok)
-	require.Len(t, lines, 49)
+	require.Len(t, lines, 50)
 	for _, l := range lines {
 		require.Contains(t, l.Verdict, "not in this run", l.Name)
 	}
@@ -195,7 +195,7 @@ func TestBudget_MissingResultsFail(t *testing.T) {
 func TestBudget_FindsItsRows(t *testing.T) {
 	b := &suite{keys: 1_000_000, peer: kind{Name: "etcd 3.4.23"}}
 	var r results
-	for _, id := range []string{getSerializable, getLinearizable, putSynced, oneGet, onePut, clusterPut, clusterOnePut, authGet, watchEvents, kubeCreate, kubeUpdate, kubeGet, kubeList, kubeEvent, leaseKeepAlive, getMany, putMany} {
+	for _, id := range []string{getSerializable, getLinearizable, putSynced, oneGet, onePut, clusterPut, clusterOnePut, authGet, watchEvents, watchResume, kubeCreate, kubeUpdate, kubeGet, kubeList, kubeEvent, leaseKeepAlive, getMany, putMany} {
 		one := row{ID: id}
 		for _, name := range []string{ourName, signedName, echoName, b.peer.Name} {
 			s := series{Server: name}

@@ -76,6 +76,7 @@ func (b *suite) limits() []limit {
 		{"event told to one of 1,000 watchers: CPU", func(r results) (spread, error) {
 			return micros(r.find(watchEvents, ourName), sample.perRequest)
 		}, 1.5, "us"},
+		against("stream that resumes: CPU", watchResume, peer, sample.perRequest, 0.75),
 		figure("puts beside 10,000 watchers: time per put", watchSlower, 1.18, "x"),
 		figure("puts beside 10,000 watchers: p99", watchLater, 1.25, "x"),
 		figure("100 streams that take nothing of 1 GB of events: memory", watchDeafMemory, 64, "MB"),

@@ -37,9 +37,14 @@ func (b *suite) watches(ctx context.Context) (results, error) {
 	if err != nil {
 		return results{}, err
 	}
-	res := results{Rows: []row{b.row(ctx, load{
+	res := results{Rows: []row{b.resumes(ctx, servers)}}
+	closeAll(servers)
+	if servers, err = b.open(ctx, b.ours, b.peer); err != nil {
+		return res, err
+	}
+	res.Rows = append(res.Rows, b.row(ctx, load{
 		id: watchEvents, name: "event told to a watcher, 10 streams x 100 watchers of one key", client: "grpc-go 10x1", run: tellEvents,
-	}, servers)}}
+	}, servers))
 	if err := ctx.Err(); err != nil {
 		return res, err
 	}
