@@ -73,10 +73,7 @@ func (h *Hub) slice(s *Stream, f *finding) (newest, open bool) {
 		s.sink.End(err) // s.behind stays set, so that no other goroutine uses s.found
 		return false, false
 	default:
-		s.share *= 2
-		if unserved := s.tell(f, next); unserved > 0 { // their events were found in vain
-			s.share = max(1, len(f.list)-unserved)
-		}
+		s.adaptShare(f, next, s.tell(f, next))
 		s.sink.Flush()
 		f.recent = !f.recent
 		newest = next > f.view.Revision
@@ -95,10 +92,7 @@ func (s *Stream) plan() (f *finding, more bool) {
 		return nil, false
 	}
 	view := h.o.View()
-	n := min(len(s.lagging), mostServed)
-	if s.share > 0 {
-		n = min(n, s.share)
-	}
+	n := s.takeTurnLocked()
 	served := s.lagging[:n]
 	kept, full := served[:0], false
 	for _, w := range served {
@@ -139,22 +133,12 @@ func (s *Stream) plan() (f *finding, more bool) {
 		s.turns = 0
 		return nil, true
 	case s.turns >= mostTurns && len(kept) < len(s.lagging): // the other watchers are next
-		s.lagging, s.turns = append(s.lagging[len(kept):], kept...), 0
-		clear(kept)
+		s.rotateLocked(len(kept))
 		return nil, true
 	}
 	s.turns++
 	return s.findingLocked(view, kept), false
 }
-
-// mostTurns is how many slices in a row serve the same watchers while others lag. A watcher becomes live only
-// if nothing was written between a slice and the next plan. Under steady writes, that needs slices that
-// follow each other closely.
-const mostTurns = 16
-
-// mostServed limits the watchers of a stream that one slice serves. Serving more would keep the hub
-// locked for too long.
-const mostServed = 8192
 
 // findingLocked prepares a slice for lagging watchers. If the previous slice had the same ones, it keeps their index.
 func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {

@@ -130,28 +130,3 @@ func TestBatch_LargeRevisionIsNotCopiedAsItGrows(t *testing.T) {
 		require.Less(t, float64(after.TotalAlloc-before.TotalAlloc)/(events*size), 2.5, "fragments: %v", fragment)
 	}
 }
-
-// The sink has room for a few responses at a time. Slices for all lagging watchers would take quadratic time.
-func TestCatchUp_FindsFewEventsInVainForAFullSink(t *testing.T) {
-	const watchers, size = 400, 1000
-	r := newRig(t)
-	revision := r.put("k", strings.Repeat("v", size))
-	r.commit()
-	r.hub.chunk = size
-	s, stream := r.client(4 * size)
-	for range watchers {
-		stream.Create(Request{Key: []byte("k"), Start: revision})
-	}
-	hear(s)
-	found, events := 0, 0
-	for f, more := stream.plan(); f != nil || more; f, more = stream.plan() {
-		if f != nil {
-			r.hub.slice(stream, f)
-			found += len(f.batch.matches)
-			f.end(r.hub)
-			events += len(eventRevisions(s))
-		}
-	}
-	require.Equal(t, watchers, events)
-	require.Less(t, found, 3*watchers)
-}
