@@ -193,13 +193,18 @@ func TestOpen_NamesTheCauseOfAFailureOnce(t *testing.T) {
 	}
 }
 
-func TestRetryDeletions_DeletesACopyAfterAFailure(t *testing.T) {
+// undeletable returns a copy on a disk that fails until hit is called.
+func undeletable(t *testing.T) (d *Data, c *Copy, hit func() bool) {
 	fs := disk.New()
-	d := openMember(t, fs, 1)
+	d = openMember(t, fs, 1)
 	setApplied(t, d, 1, 1)
 	c, err := d.Copy(t.Context())
 	require.NoError(t, err)
-	hit := failFrom(fs, 0, true)
+	return d, c, failFrom(fs, 0, true)
+}
+
+func TestRetryDeletions_DeletesACopyAfterAFailure(t *testing.T) {
+	d, c, hit := undeletable(t)
 	require.ErrorIs(t, c.Close(), syscall.EIO)
 	var failures []error
 	failed := func(err error) { failures = append(failures, err) }
@@ -214,12 +219,7 @@ func TestRetryDeletions_DeletesACopyAfterAFailure(t *testing.T) {
 }
 
 func TestRelease_LeavesAFailedDeletionForLater(t *testing.T) {
-	fs := disk.New()
-	d := openMember(t, fs, 1)
-	setApplied(t, d, 1, 1)
-	c, err := d.Copy(t.Context())
-	require.NoError(t, err)
-	hit := failFrom(fs, 0, true)
+	d, c, hit := undeletable(t)
 	require.NoError(t, c.Release())
 	require.True(t, hit())
 	require.True(t, d.shared())

@@ -46,7 +46,7 @@ func TestCatchUp_FindsFewEventsInVainForAFullSink(t *testing.T) {
 // A compaction cancels a watcher that has fallen behind the others.
 func TestCatchUp_WatchersOfAFullSinkAdvanceTogether(t *testing.T) {
 	for _, changes := range []int{1, 512} { // slices that are cheap, and costly ones
-		crowd(t, 130, 5, changes, func(s *Stream, _ *finding) {
+		crowd(t, 200, 5, changes, func(s *Stream, _ *finding) {
 			first, last := s.all[0].next, s.all[0].next
 			for _, w := range s.all {
 				first, last = max(first, w.next), min(last, w.next)
