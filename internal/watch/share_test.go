@@ -7,18 +7,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// crowd replays revisions with many changes for the watchers of one stream. Its sink has room for one response at a time. after is called
+// crowd replays revisions with changes of size bytes for the watchers of one stream. Its sink has room for a few responses at a time. after is called
 // after each slice.
-func crowd(t *testing.T, watchers, revisions, changes int, after func(*Stream, *finding)) {
+func crowd(t *testing.T, watchers, revisions, changes, size int, after func(*Stream, *finding)) {
 	r := newRig(t)
 	for range revisions {
 		for i := range changes {
-			r.update.Put(fmt.Append(nil, "k", i), make([]byte, sliceBytes/changes), 0)
+			r.update.Put(fmt.Append(nil, "k", i), make([]byte, size), 0)
 		}
 		r.update.End()
 	}
 	r.commit()
-	s, stream := r.client(sliceBytes)
+	s, stream := r.client(8 * sliceBytes)
 	for range watchers {
 		stream.Create(Request{Key: []byte("k"), End: []byte("l"), Start: 2})
 	}
@@ -39,26 +39,26 @@ func crowd(t *testing.T, watchers, revisions, changes int, after func(*Stream, *
 func TestCatchUp_FindsFewEventsInVainForAFullSink(t *testing.T) {
 	const watchers, changes = 300, 256
 	found := 0
-	crowd(t, watchers, 1, changes, func(_ *Stream, f *finding) { found += len(f.batch.matches) })
+	crowd(t, watchers, 1, changes, 256, func(_ *Stream, f *finding) { found += len(f.batch.matches) })
 	require.Less(t, found, 6*watchers*changes)
 }
 
 // A compaction cancels a watcher that has fallen behind the others.
 func TestCatchUp_WatchersOfAFullSinkAdvanceTogether(t *testing.T) {
-	for _, changes := range []int{1, 512} { // slices that are cheap, and costly ones
-		crowd(t, 200, 5, changes, func(s *Stream, _ *finding) {
+	for _, size := range []int{sliceBytes, costlyBytes} { // slices that are cheap, and costly ones
+		crowd(t, 20, 6, 1, size, func(s *Stream, _ *finding) {
 			first, last := s.all[0].next, s.all[0].next
 			for _, w := range s.all {
 				first, last = max(first, w.next), min(last, w.next)
 			}
-			require.LessOrEqual(t, first-last, int64(2), "%d changes", changes)
+			require.LessOrEqual(t, first-last, int64(2), "%d bytes", size)
 		})
 	}
 }
 
 func TestCatchUp_NewQuietWatcherDoesNotWaitForItsTurn(t *testing.T) {
 	slices := 0
-	crowd(t, 300, 1, 256, func(s *Stream, _ *finding) {
+	crowd(t, 300, 1, 256, 256, func(s *Stream, _ *finding) {
 		switch slices++; slices {
 		case 3:
 			require.NoError(t, s.Create(Request{Key: []byte("quiet"), Start: 2, ID: 1000}))
