@@ -41,7 +41,7 @@ type Role struct {
 	// Permissions are sorted by key. Those with the same key are in the order of their grants.
 	Permissions []*authpb.Permission
 
-	// base is the oldest version of the role after which it has only got permissions for new ranges, or nil.
+	// base is the oldest version of the role after which it has only got permissions for new ranges or repeated grants, or nil.
 	base *Role
 
 	once sync.Once

@@ -100,6 +100,7 @@ func (a *Agenda) index(revision int64) int {
 const seekSteps = 8
 
 // ListedChanges is like Changes, but reads only the changes of an agenda, up to the end of its span. The agenda must cover from.
+// If a sweep has deleted a listed change, wanted may be called for others.
 func (v *View) ListedChanges(a *Agenda, from int64, bytes int, wanted func(key string) bool, fn func(*Change) bool) (next int64, err error) {
 	listed := a.changes[a.index(from):]
 	advance := func(records *store.Records) bool {

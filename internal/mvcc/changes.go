@@ -14,6 +14,7 @@ import (
 // with.
 //
 // Changes first calls wanted with the key of a change. If it returns false, the change is skipped, and its record is not read.
+// It then counts as at least skippedBytes.
 //
 // The Change, including its record and key, is valid only until fn returns. Errors:
 // errs.Compacted if the history since from is incomplete, or a failure of the

@@ -65,7 +65,7 @@ func (f *finding) lowest(least int64) (next int64) {
 // serves reports whether the slice begins early enough for w.
 func (f *finding) serves(w *watcher) bool { return w.next >= f.from }
 
-// end releases the memory of a slice: a stream that waits for room keeps none of it.
+// end releases the memory of a slice: a stream that waits for room keeps none of its events, and no large agenda.
 func (f *finding) end(h *Hub) {
 	f.batch.reset(0)
 	h.spare.Put(f.batch)

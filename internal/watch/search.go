@@ -12,7 +12,7 @@ const (
 // index has no order of revisions, so a search visits all watched keys and all their new versions, and may cost more than a scan.
 //
 // Searches are therefore paid for with the changes of other keys that were scanned or skipped. Together they take no more steps
-// than searchSteps plus the number of these changes.
+// than searchSteps plus the number of these changes, except before a wide revision (wide.go).
 type search struct {
 	agenda mvcc.Agenda // the result of the last search
 	credit int         // the steps that further searches may take
