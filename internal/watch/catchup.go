@@ -14,8 +14,9 @@ import (
 // its client was too slow. w.next is the next revision that it needs. Each CatchUp of its stream has
 // these steps:
 //
-//   - plan: a watcher that has caught up is live again. One below the compacted revision is cancelled.
-//   - read: it reads a slice of the history from the store, usually from the lowest w.next on (finding.go).
+//   - plan: a watcher that has caught up is live again. One below the compacted revision is cancelled. The slice
+//     usually begins at the lowest w.next (share.go).
+//   - read: it reads a slice of the history from the store (finding.go).
 //   - tell: it sends the events, as far as the client has room, and advances w.next.
 
 // Next runs CatchUp for the first stream of the backlog, and reports whether there was one.
@@ -73,7 +74,7 @@ func (h *Hub) slice(s *Stream, f *finding) (newest, open bool) {
 		s.sink.End(err) // s.behind stays set, so that no other goroutine uses s.found
 		return false, false
 	default:
-		s.adaptShare(f, next, s.tell(f, next))
+		s.adaptShare(f, s.tell(f, next))
 		s.sink.Flush()
 		f.recent = !f.recent
 		newest = next > f.view.Revision
@@ -92,7 +93,7 @@ func (s *Stream) plan() (f *finding, more bool) {
 		return nil, false
 	}
 	view := h.o.View()
-	n := s.takeTurnLocked()
+	n := min(len(s.lagging), mostServed)
 	served := s.lagging[:n]
 	kept, full := served[:0], false
 	for _, w := range served {
@@ -133,25 +134,27 @@ func (s *Stream) plan() (f *finding, more bool) {
 		s.turns = 0
 		return nil, true
 	case s.turns >= mostTurns && len(kept) < len(s.lagging): // the other watchers are next
-		s.rotateLocked(len(kept))
+		s.lagging, s.turns = append(s.lagging[len(kept):], kept...), 0
+		clear(kept)
 		return nil, true
 	}
 	s.turns++
 	return s.findingLocked(view, kept), false
 }
 
-// findingLocked prepares a slice for lagging watchers. If the previous slice had the same ones, it keeps their index.
-func (s *Stream) findingLocked(view *mvcc.View, served []*watcher) *finding {
+// findingLocked prepares a slice for some or all of these watchers. If the previous slice had the same ones, it keeps their index.
+func (s *Stream) findingLocked(view *mvcc.View, lagging []*watcher) *finding {
 	h := s.h
 	if s.found == nil {
 		s.found = &finding{wide: &h.wide}
 	}
 	f := s.found
+	f.view, f.from, f.bytes = view, sliceStart(lagging, view.Revision, f.recent), 0
+	served := s.withinShare(lagging, f.from)
 	// Cancelled watchers must leave the list, or their events would count against the limits of the slice.
 	if !slices.Equal(f.list, served) {
 		f.list, f.index, f.search = slices.Clone(served), nil, search{credit: searchSteps}
 	}
-	f.view, f.from, f.bytes = view, f.start(view.Revision), 0
 	h.mu.batches++
 	if f.batch, _ = h.spare.Get().(*batch); f.batch == nil {
 		f.batch = &batch{}

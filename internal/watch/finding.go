@@ -26,7 +26,7 @@ type finding struct {
 	view  *mvcc.View
 	from  int64
 	ahead mvcc.HistoryAhead
-	// recent is set for every second slice. See start.
+	// recent is set for every second slice. See sliceStart.
 	recent bool
 	search search          // for the watchers in list
 	wide   *wideRevisions  // of the hub
@@ -37,29 +37,6 @@ type finding struct {
 type past struct {
 	main   int64
 	record []byte
-}
-
-// recentShare defines recent watchers: they lack at most 1/recentShare of the revisions that the last one lacks.
-const recentShare = 16
-
-// start returns the first revision of a slice, which is the lowest cursor. Every second slice serves only the recent
-// watchers, if there are any. Otherwise they would get no event until the others have replayed their history.
-func (f *finding) start(newest int64) int64 {
-	from := f.lowest(0)
-	if f.recent {
-		return max(from, f.lowest(newest-(newest-from)/recentShare))
-	}
-	return from
-}
-
-// lowest returns the lowest cursor that is not below least, or 0 if there is none.
-func (f *finding) lowest(least int64) (next int64) {
-	for _, w := range f.list {
-		if w.next >= least && (next == 0 || w.next < next) {
-			next = w.next
-		}
-	}
-	return next
 }
 
 // serves reports whether the slice begins early enough for w.
@@ -140,7 +117,7 @@ func (f *finding) reads(key string) (record, previous bool) {
 // otherwise scans the history.
 func (f *finding) changes(watched func(key string) bool, fn func(*mvcc.Change) bool) (next int64, err error) {
 	s := &f.search
-	if s.agenda.Covers(f.view, f.from) || f.from == f.lowest(0) && s.renew(f.view, f.list, f.from, f.wide.ahead(f.from)) {
+	if s.agenda.Covers(f.view, f.from) || f.from == lowestCursor(f.list, 0) && s.renew(f.view, f.list, f.from, f.wide.ahead(f.from)) {
 		return f.view.ListedChanges(&s.agenda, f.from, sliceRead, watched, fn)
 	}
 	others := int64(0)

@@ -1,15 +1,56 @@
 package watch
 
-// A slice serves the watchers at the front of Stream.lagging. The functions of this file decide how many, and when the others are next.
+import (
+	"cmp"
+	"slices"
+	"sort"
+)
 
-// mostTurns is how many slices in a row serve the same watchers while others lag. A watcher becomes live only
+// The functions of this file select the revision at which a slice begins, and the lagging watchers that it serves.
+
+// mostServed limits the watchers of a stream that one plan examines: those at the front of Stream.lagging. More would keep
+// the hub locked for too long.
+const mostServed = 8192
+
+// mostTurns is how many slices in a row serve the front of Stream.lagging while others lag. A watcher becomes live only
 // if nothing was written between a slice and the next plan. Under steady writes, that needs slices that
 // follow each other closely.
 const mostTurns = 16
 
-// mostServed limits the watchers of a stream that one slice serves. Serving more would keep the hub
-// locked for too long.
-const mostServed = 8192
+// recentShare defines recent watchers: they lack at most 1/recentShare of the revisions that the last one lacks.
+const recentShare = 16
+
+// sliceStart returns the first revision of a slice, which is the lowest cursor of the watchers. If recent is set, it is the
+// lowest cursor of the recent ones, if there are any. Otherwise they would get no event until the others have replayed their history.
+func sliceStart(list []*watcher, newest int64, recent bool) int64 {
+	from := lowestCursor(list, 0)
+	if recent {
+		return max(from, lowestCursor(list, newest-(newest-from)/recentShare))
+	}
+	return from
+}
+
+// lowestCursor returns the lowest cursor that is not below least, or 0 if there is none.
+func lowestCursor(list []*watcher, least int64) (next int64) {
+	for _, w := range list {
+		if w.next >= least && (next == 0 || w.next < next) {
+			next = w.next
+		}
+	}
+	return next
+}
+
+// withinShare returns the watchers for a slice that begins at revision from. If the share limits their number, it reorders list
+// and selects the lowest cursors, so that a compaction finds no watcher far behind the others. Among equal cursors it selects
+// the watchers that began to lag last: a new watcher of quiet keys needs no room.
+func (s *Stream) withinShare(list []*watcher, from int64) []*watcher {
+	if s.share == 0 || s.share >= len(list) {
+		return list
+	}
+	slices.SortStableFunc(list, func(a, b *watcher) int { return cmp.Compare(b.next, a.next) })
+	end := sort.Search(len(list), func(i int) bool { return list[i].next < from })
+	return list[max(end-s.share, 0):end]
+}
 
 // A slice is costly if it has more (event, watcher) pairs, or more bytes of records.
 const (
@@ -17,44 +58,13 @@ const (
 	costlyBytes   = 1 << 20
 )
 
-// adaptShare is called after a slice that ends before revision next. If the sink had no room for some watchers, their events were found
+// adaptShare is called after a slice. If the sink had no room for some watchers, their events were found
 // in vain. After a costly slice, the next ones then serve only as many watchers as there was room for.
-func (s *Stream) adaptShare(f *finding, next int64, unserved int) {
+func (s *Stream) adaptShare(f *finding, unserved int) {
 	switch {
-	case unserved == 0:
+	case unserved == 0 && len(f.list) == s.share:
 		s.share *= 2
-	case len(f.batch.matches) > costlyMatches || f.bytes > costlyBytes:
+	case unserved > 0 && (len(f.batch.matches) > costlyMatches || f.bytes > costlyBytes):
 		s.share = max(1, len(f.list)-unserved)
 	}
-	s.sliced = true
-	if next > f.view.Revision {
-		return // the watchers stay at the front, where they become live
-	}
-	for s.served < len(f.list) && f.list[s.served].next >= next {
-		s.served++
-	}
-}
-
-// takeTurnLocked returns the number of watchers for the next slice. While the share limits that number, the watchers of the last slice
-// go to the back first. Otherwise the others would fall far behind, and a compaction would cancel them.
-func (s *Stream) takeTurnLocked() int {
-	n, served := min(len(s.lagging), mostServed), s.served
-	if s.joined && s.sliced { // a new watcher of quiet keys needs no room, so it does not wait for its turn
-		s.joined, s.share = false, 0
-	}
-	s.served, s.sliced = 0, false
-	if s.share <= 0 || s.share >= n {
-		return n
-	}
-	if 0 < served && served < len(s.lagging) {
-		s.rotateLocked(served)
-	}
-	return s.share
-}
-
-// rotateLocked moves the first n lagging watchers to the back.
-func (s *Stream) rotateLocked(n int) {
-	front := s.lagging[:n]
-	s.lagging, s.turns = append(s.lagging[n:], front...), 0
-	clear(front)
 }

@@ -38,9 +38,15 @@ func crowd(t *testing.T, watchers, revisions, changes, size int, after func(*Str
 // Slices for all lagging watchers would take quadratic time.
 func TestCatchUp_FindsFewEventsInVainForAFullSink(t *testing.T) {
 	const watchers, changes = 300, 256
-	found := 0
-	crowd(t, watchers, 1, changes, 256, func(_ *Stream, f *finding) { found += len(f.batch.matches) })
-	require.Less(t, found, 6*watchers*changes)
+	for _, joining := range []bool{false, true} {
+		found := 0
+		crowd(t, watchers, 1, changes, 256, func(s *Stream, f *finding) {
+			if found += len(f.batch.matches); joining && len(f.batch.matches) > 0 {
+				require.NoError(t, s.Create(Request{Key: []byte("quiet"), Start: 2}))
+			}
+		})
+		require.Less(t, found, 6*watchers*changes, "new watchers: %v", joining)
+	}
 }
 
 // A compaction cancels a watcher that has fallen behind the others.
@@ -66,4 +72,21 @@ func TestCatchUp_NewQuietWatcherDoesNotWaitForItsTurn(t *testing.T) {
 			require.EqualValues(t, 3, s.watchers[1000].next)
 		}
 	})
+}
+
+// A live watcher lags whenever the replay of the others has filled the sink.
+func TestCatchUp_RecentWatcherIsServedWithinTwoSlices(t *testing.T) {
+	const revisions = 2 * recentShare
+	for _, joinAfter := range []int{3, 4} {
+		slices := 0
+		crowd(t, 4, revisions, 1, costlyBytes, func(s *Stream, _ *finding) {
+			switch slices++; slices {
+			case joinAfter:
+				require.Less(t, s.share, len(s.lagging))
+				require.NoError(t, s.Create(Request{Key: []byte("quiet"), Start: 1 + revisions, ID: 1000}))
+			case joinAfter + 2:
+				require.EqualValues(t, 2+revisions, s.watchers[1000].next)
+			}
+		})
+	}
 }

@@ -46,7 +46,6 @@ type Stream struct {
 	lagging []*watcher // watchers that lag; some may be dead
 	left    int        // about the weight of the dead ones
 	behind  bool       // the stream is in the backlog, in CatchUp, or waits for room
-	joined  bool       // a new watcher has joined lagging, and no slice for all watchers was tried since
 	// overtaking counts the bytes for live watchers since the lagging ones have last got a whole slice.
 	overtaking int
 
@@ -64,10 +63,8 @@ type Stream struct {
 	found *finding // of the last slice; CatchUp uses its fields without the lock
 
 	// The fields from here on belong to CatchUp, which never runs concurrently for one stream.
-	share  int  // the most watchers of the next slice; no limit unless it is positive
-	served int  // the watchers at the front of lagging that have got the last slice, unless it has reached the newest revision
-	sliced bool // the last attempt to read a slice has succeeded
-	turns  int  // slices for the watchers at the front of lagging
+	share int // the most watchers of the next slice; 0 for no limit
+	turns int // slices for the watchers at the front of lagging
 }
 
 // Open opens a stream. The parameter fragment is the size in bytes at which responses are split,
@@ -263,7 +260,7 @@ func (s *Stream) createLocked(w *watcher, r Request) *control {
 	}
 	if w.live = w.next > h.mu.ahead; !w.live {
 		h.mu.slow++
-		s.lagging, s.joined = append(s.lagging, w), true
+		s.lagging = append(s.lagging, w)
 		s.scheduleLocked()
 	}
 	return created
