@@ -123,7 +123,7 @@ func (t *tool) readTxn(interactive bool) (*txnText, error) {
 	if text.failure, err = t.readOps(&left); err != nil {
 		return nil, err
 	}
-	return text, nil
+	return text, t.checkEmptyPassword(text)
 }
 
 func (t *tool) readOps(left *int) ([]txnOp, error) {
@@ -151,8 +151,9 @@ func (t *tool) readPart(left *int, take func(line string) error) error {
 		if strings.TrimSpace(line) == "" {
 			return nil
 		}
-		if err := take(strings.Trim(strings.TrimLeftFunc(line, unicode.IsSpace), blanks)); err != nil {
-			return err
+		line = strings.Trim(strings.TrimLeftFunc(line, unicode.IsSpace), blanks)
+		if err := take(line); err != nil {
+			return t.hidePassword(line, err)
 		}
 	}
 }

@@ -27,6 +27,27 @@ func (t *tool) readLeadingPassword() error {
 	return err
 }
 
+// checkEmptyPassword refuses a transaction that an empty password before it has shifted by one part. Its operations would
+// never run, and a cluster without authentication would report a success.
+func (t *tool) checkEmptyPassword(text *txnText) error {
+	if !t.global.lacksPassword() || len(text.compares)+len(text.success) > 0 || len(text.failure) == 0 {
+		return nil
+	}
+	_, password, err := t.credentials()
+	if err == nil && password == "" {
+		return badInput("the password for --user is empty")
+	}
+	return err
+}
+
+// hidePassword returns err, the error for a line of a transaction. If that line may be the password, it returns an error without its text.
+func (t *tool) hidePassword(line string, err error) error {
+	if t.global.lacksPassword() && !attemptedTxn.MatchString(line) {
+		return badInput("invalid txn request; if the last line is the password, an empty line is missing before it")
+	}
+	return err
+}
+
 // peekLine returns the next line of stdin without its end, or its first limit bytes. It consumes nothing, and waits for no byte
 // after the line.
 func (t *tool) peekLine(limit int) string {
@@ -42,6 +63,8 @@ func (t *tool) peekLine(limit int) string {
 var attemptedTxn = regexp.MustCompile(strings.Join([]string{
 	`^(val|value|ver|version|c|create|m|mod|lease)\s*["(\[]`,
 	`^(val|value|ver|version|create|mod|lease|put|get|del)\s`,
-	`^\w+\s*\(("|.*\)\s*[=!<>~])`,
+	`^\w+\s*\(("|.*\)\s*!?[=<>~])`,
+	`\b(val|value|ver|version|create|mod|lease)\(`,
+	`\(".*"\)\s*[=!<>~]`,
 	`\s[=!<>~]+\s`,
 }, "|"))

@@ -17,7 +17,7 @@ func withoutPassword(t *testing.T, stdin io.Reader, stdout io.Writer) *tool {
 }
 
 func TestTxn_FindsThePasswordBeforeOrAfterIt(t *testing.T) {
-	for _, password := range []string{"pw", "correct horse", "q8Zr/1mK+w==", `a(b)c"d`, `Xk3)!q9("Lm`, strings.Repeat("p", maxPassword-len("\n"))} {
+	for _, password := range []string{"pw", "correct horse", "q8Zr/1mK+w==", `a(b)c"d`, `Xk3)!q9("Lm`, "aB3(xY)!z9", strings.Repeat("p", maxPassword-len("\n"))} {
 		for _, compares := range []string{"", "value(\"a\") = \"b\"\n", "ver(a)=0\r\n", `value("a") != "` + strings.Repeat("x", 5000) + "\"\n"} {
 			txn := compares + "\nput a c\n\n\n"
 			for _, stdin := range []string{password + "\n" + txn, txn + password + "\n", txn + password} {
@@ -37,12 +37,36 @@ func TestTxn_FindsThePasswordBeforeOrAfterIt(t *testing.T) {
 func TestTxn_TakesNoMistypedComparisonForThePassword(t *testing.T) {
 	for _, line := range []string{
 		`valeu("a") = "b"`, `value("a"="b"`, `value(a)==b`, `value(a)>=b`, `value "a" = "b"`, `mod(a) > x`, `value("a")`, "put a b",
-		`value "a"="b"`, `value["a"]=="b"`, `mod(a) 5`, `Value(a)=b`, `valeu a != b`,
+		`value "a"="b"`, `value["a"]=="b"`, `mod(a) 5`, `Value(a)=b`, `valeu a != b`, `valeu(a)!=b`,
+		`-e value("a")="b"`, "\ufeffvalue(a)=b", `create-revision("a")="0"`, `"value(a)=b"`,
 	} {
 		_, err := withoutPassword(t, strings.NewReader(line+"\n\nput a c\n\n\npw\n"), io.Discard).readTxn(false)
 		require.ErrorContains(t, err, "malformed comparison", line)
 		require.NotContains(t, err.Error(), line, "it may be a password")
 	}
+}
+
+func TestTxn_RefusesAnEmptyPasswordBeforeIt(t *testing.T) {
+	_, err := withoutPassword(t, strings.NewReader("\n"+"\nput a c\n\n\n"), io.Discard).readTxn(false)
+	require.ErrorContains(t, err, "password for --user is empty")
+
+	run := withoutPassword(t, strings.NewReader("\n\nput a c\n\n"+"pw\n"), io.Discard)
+	text, err := run.readTxn(false)
+	require.NoError(t, err)
+	require.Len(t, text.failure, 1)
+	require.Equal(t, "pw", run.global.password)
+}
+
+func TestTxn_DoesNotPrintAPasswordThatComesTooEarly(t *testing.T) {
+	for _, before := range []string{"ver(a)=0\n", "\nput a c\n", "\nput a c\n\n"} {
+		for _, password := range []string{"S3cret", `S3cret"`} {
+			_, err := withoutPassword(t, strings.NewReader(before+password+"\n"), io.Discard).readTxn(false)
+			require.ErrorContains(t, err, "an empty line is missing")
+			require.NotContains(t, err.Error(), "S3cret")
+		}
+	}
+	_, err := withoutPassword(t, strings.NewReader("\nput a c --unknown\n\n\npw\n"), io.Discard).readTxn(false)
+	require.ErrorContains(t, err, "--unknown")
 }
 
 // answering is the stdin of a program that sends its text only after the first prompt.
