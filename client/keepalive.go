@@ -21,9 +21,6 @@ const (
 	firstTTL = 5 * time.Second
 	// keepAliveBuffer is the capacity of the channel that KeepAlive returns.
 	keepAliveBuffer = 16
-	// longestLook and shortestLook bound the time between two scans of all leases.
-	longestLook  = 500 * time.Millisecond
-	shortestLook = 20 * time.Millisecond
 	// leastPatience is the shortest time after which another member is tried.
 	leastPatience = 200 * time.Millisecond
 )
@@ -37,14 +34,15 @@ var errSilent = errors.New("client: the member does not answer keep-alives")
 type keeper struct {
 	mu struct {
 		sync.Mutex
-		kept    map[LeaseID]*kept
-		added   []LeaseID       // leases that were added since the last scan, and may need their first request
-		stale   map[LeaseID]int // pending requests of the stream for leases that were dropped since
-		former  *keepStream     // a silent stream that may still answer; nil for none
-		running bool
-		closed  bool
-		heard   time.Time     // when the last answer came
-		takes   time.Duration // an upper estimate of the time that an answer takes
+		kept     map[LeaseID]*kept
+		added    []LeaseID       // leases that were added since the last scan, and may need their first request
+		stale    map[LeaseID]int // pending requests of the stream for leases that were dropped since
+		former   *keepStream     // a silent stream that may still answer; nil for none
+		running  bool
+		closed   bool
+		earliest time.Time     // no lease has an earlier deadline
+		heard    time.Time     // when the last answer came
+		takes    time.Duration // an upper estimate of the time that an answer takes
 	}
 	look chan struct{} // wakes routineKeep when a lease was added or removed
 	// asked has the member that answered last, and the members that were tried since. The next stream
@@ -78,7 +76,8 @@ func (k *keeper) keep(ctx context.Context, c *Client, id LeaseID, deadline time.
 	}
 	one := k.mu.kept[id]
 	if one == nil {
-		one = &kept{listeners: map[chan *LeaseKeepAliveResponse]func() bool{}, deadline: deadline}
+		one = &kept{listeners: map[chan *LeaseKeepAliveResponse]func() bool{}}
+		k.setDeadlineLocked(one, deadline)
 		k.mu.kept[id] = one
 		k.mu.added = append(k.mu.added, id)
 	}
@@ -237,7 +236,7 @@ func (k *keeper) probe(ctx context.Context, c *Client, id LeaseID) bool {
 	case err != nil:
 		k.endLocked(id)
 	default:
-		one.deadline = asked.Add(lifeOf(res.TTL))
+		k.setDeadlineLocked(one, asked.Add(lifeOf(res.TTL)))
 	}
 	k.mu.Unlock()
 	if one != nil && err != nil {
@@ -259,9 +258,9 @@ func (k *keeper) meanwhile(do func()) {
 	for {
 		select {
 		case <-look.C:
-			k.dropLate(time.Now())
+			k.dropExpired(time.Now())
 		case <-done:
-			k.dropLate(time.Now())
+			k.dropExpired(time.Now())
 			return
 		}
 	}
@@ -291,13 +290,13 @@ func (k *keeper) follow(ctx context.Context, c *Client, token string, routines *
 	defer func() { s.retire(errors.Is(err, errSilent)) }()
 	routines.Go(func() { s.routineSend(ctx, token) })
 	var due []LeaseID
-	more, wait := k.due(time.Now())
-	for scanned := time.Now(); ; {
+	more, scan := k.due(time.Now())
+	for {
 		to := s.due
 		if due = append(due, more...); len(due) == 0 {
 			to = nil
 		}
-		timer := time.NewTimer(wait)
+		timer := time.NewTimer(time.Until(scan))
 		select {
 		case <-timer.C:
 		case <-k.look:
@@ -308,9 +307,9 @@ func (k *keeper) follow(ctx context.Context, c *Client, token string, routines *
 			return s.answered.Load(), err
 		}
 		timer.Stop()
-		if wait = shortestLook - time.Since(scanned); wait > 0 { // a scan for each added or removed lease would take quadratic time
+		if now := time.Now(); now.Before(scan) { // a scan for each added or removed lease would take quadratic time
 			var left int
-			if more, left = k.dueAdded(time.Now()); left > 0 {
+			if more, scan, left = k.dueAdded(now, scan); left > 0 {
 				continue
 			}
 		}
@@ -320,45 +319,8 @@ func (k *keeper) follow(ctx context.Context, c *Client, token string, routines *
 		case silent:
 			return s.answered.Load(), errSilent
 		}
-		more, wait = k.due(time.Now())
-		scanned = time.Now()
+		more, scan = k.due(time.Now())
 	}
-}
-
-// dueAdded is like due, but visits only the added leases. left is the number of all leases.
-func (k *keeper) dueAdded(now time.Time) (ids []LeaseID, left int) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, id := range k.mu.added {
-		if one := k.mu.kept[id]; one != nil && one.asked.IsZero() && !now.After(one.deadline) {
-			ids = append(ids, id)
-			one.asked = now
-		}
-	}
-	k.mu.added = nil
-	return ids, len(k.mu.kept)
-}
-
-// due returns the leases that need a request now, and the time until the next scan. It marks those leases as
-// pending, so the caller must send their requests. A pending lease is not due, because a stream loses no message.
-func (k *keeper) due(now time.Time) (ids []LeaseID, wait time.Duration) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	wait, k.mu.added = longestLook, nil
-	for id, one := range k.mu.kept {
-		wait = min(wait, one.deadline.Sub(now)+time.Millisecond)
-		switch {
-		case !one.asked.IsZero():
-			// After a slow answer the next request is due at once, so scans get more frequent towards the deadline.
-			wait = min(wait, k.patientLocked(one).Sub(now)+time.Millisecond, one.deadline.Sub(now)/8)
-		case !one.next.After(now):
-			ids = append(ids, id)
-			one.asked = now
-		default:
-			wait = min(wait, one.next.Sub(now))
-		}
-	}
-	return ids, max(wait, shortestLook)
 }
 
 // again makes all leases due immediately. It is called for each new stream, because requests on the previous stream
@@ -399,7 +361,8 @@ func (k *keeper) answeredLocked(res *LeaseKeepAliveResponse, now time.Time) {
 func (k *keeper) renewedLocked(one *kept, res *LeaseKeepAliveResponse, asked, now time.Time) {
 	// The member restarted the TTL between the request and the answer, so counting from the request is safe.
 	if ttl := lifeOf(res.TTL); !asked.IsZero() {
-		one.ttl, one.next, one.deadline = ttl, asked.Add(ttl/3), asked.Add(ttl)
+		one.ttl, one.next = ttl, asked.Add(ttl/3)
+		k.setDeadlineLocked(one, asked.Add(ttl))
 		k.mu.takes = max(now.Sub(asked), k.mu.takes/2)
 	}
 	for out := range one.listeners {
@@ -408,38 +371,6 @@ func (k *keeper) renewedLocked(one *kept, res *LeaseKeepAliveResponse, asked, no
 		default:
 		}
 	}
-}
-
-// dropLate removes leases that have expired without an answer, and returns how many are left. The result silent
-// means that another member should be tried. It is set if a lease has a pending request and the stream has delivered
-// nothing for too long; see patientLocked.
-func (k *keeper) dropLate(now time.Time) (left int, silent bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for id, one := range k.mu.kept {
-		if now.After(one.deadline) {
-			k.endLocked(id)
-		} else if !one.asked.IsZero() {
-			silent = silent || now.After(k.patientLocked(one))
-		}
-	}
-	return len(k.mu.kept), silent
-}
-
-// patientLocked returns the time at which the stream counts as silent, for a lease with a pending request.
-// The wait starts at the request or at the last answer, whichever is later. It is the longest of: half the
-// time that the lease had left at the request, three times the estimated answer time (at most half the TTL),
-// and leastPatience.
-func (k *keeper) patientLocked(one *kept) time.Time {
-	since := one.asked
-	if k.mu.heard.After(since) {
-		since = k.mu.heard
-	}
-	slow := 3 * k.mu.takes
-	if one.ttl > 0 {
-		slow = min(slow, one.ttl/2) // slower answers cannot keep the lease alive, and the estimate may be from another member
-	}
-	return since.Add(max(one.deadline.Sub(one.asked)/2, slow, leastPatience))
 }
 
 // openKeepAlive opens a stream of keep-alives, and adds its member to asked. It prefers a

@@ -38,18 +38,20 @@ func TestKeepAlive_SurvivesAnswersThatBecomeSlow(t *testing.T) {
 	}))
 }
 
-// The second request leaves after 10 s. Its answer arrives while a request on a newer stream is pending.
+// The second request leaves after about 10 s. Its answer arrives while a request on a newer stream is pending.
 func TestKeepAlive_ALateAnswerCountsFromItsOwnRequest(t *testing.T) {
+	var asked time.Duration
 	open := keepAliveWithDelays(t, func(at time.Duration) time.Duration {
 		switch {
 		case at < time.Second:
 			return 0
 		case at < 11*time.Second:
+			asked = at
 			return 14 * time.Second
 		}
 		return time.Hour
 	})
-	require.InDelta(t, 40, open.Seconds(), 0.1)
+	require.InDelta(t, asked.Seconds()+30, open.Seconds(), 0.1)
 }
 
 // Lease 1 is revoked and granted again with a shorter TTL while its answer is delayed. Lease 2 keeps the stream open.
