@@ -16,6 +16,7 @@ const (
 	maxUnread = 256 << 10
 	// maxBorrowed is what the resumed watches of a client may queue together beyond maxUnread. Each cancellation discards the
 	// responses in transit, and grpc-go allows 16 MiB of them. With maxUnread alone, a slow reader would download each event many times.
+	// A watch queues no more than it leaves unused, so that a reader that has stopped does not keep all of it.
 	maxBorrowed = 32 << 20
 )
 
@@ -157,7 +158,7 @@ func (w *watcher) deliverLocked(res WatchResponse) {
 		w.draining = true
 	}
 	w.enqueueLocked(res)
-	mayBorrow := w.resumed && w.c.watches.mu.borrowed <= maxBorrowed
+	mayBorrow := w.resumed && w.unread <= maxBorrowed-w.c.watches.mu.borrowed
 	if w.unread > maxUnread && !mayBorrow && w.open {
 		w.lagging = true
 		w.stream.closeLocked(w)

@@ -40,7 +40,7 @@ func TestWatcher_ResumedWatchesShareALimit(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		const own, withBorrowed = 4, 339 // responses, with the one in the channel
+		const own, withBorrowed, besideOther = 4, 170, 87 // responses, with the one in the channel
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		a, b := start(ctx), start(t.Context())
@@ -50,9 +50,9 @@ func TestWatcher_ResumedWatchesShareALimit(t *testing.T) {
 		}
 
 		require.Equal(t, withBorrowed, overflow(a))
-		require.Equal(t, own, overflow(b), "the other watch has borrowed everything")
+		require.Equal(t, besideOther, overflow(b), "the other watch has borrowed a half")
 		read(a, withBorrowed)
-		read(b, own)
+		read(b, besideOther)
 		require.Equal(t, withBorrowed, overflow(a), "reading returns the bytes")
 		cancel()
 		synctest.Wait()
