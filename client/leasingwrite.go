@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -12,24 +11,6 @@ import (
 	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 )
-
-// span is a key that a write may change, or a range of keys if there is an end.
-type span struct{ key, end []byte }
-
-// written appends the spans that ops may write, including those of nested transactions, to the given slice.
-func written(ops []*etcdserverpb.RequestOp, all []span) []span {
-	for _, op := range ops {
-		switch op := op.Request.(type) {
-		case *etcdserverpb.RequestOp_RequestPut:
-			all = append(all, span{op.RequestPut.Key, nil})
-		case *etcdserverpb.RequestOp_RequestDeleteRange:
-			all = append(all, span{op.RequestDeleteRange.Key, op.RequestDeleteRange.RangeEnd})
-		case *etcdserverpb.RequestOp_RequestTxn:
-			all = written(op.RequestTxn.Failure, written(op.RequestTxn.Success, all))
-		}
-	}
-	return all
-}
 
 // maxOps is how many operations or conditions a member accepts in a transaction by default. Nested transactions count
 // towards the same limit.
@@ -46,27 +27,6 @@ func countOps(txn *etcdserverpb.TxnRequest) int {
 		}
 	}
 	return inner + max(len(txn.GetCompare()), len(txn.GetSuccess()), len(txn.GetFailure()))
-}
-
-// merged returns the spans unchanged if len(all) <= most, and otherwise a single span that covers them.
-func merged(all []span, most int) []span {
-	if len(all) <= max(most, 1) {
-		return all
-	}
-	whole := span{key: all[0].key}
-	for _, s := range all {
-		end := s.end
-		if len(end) == 0 {
-			end = append(bytes.Clone(s.key), 0)
-		}
-		if bytes.Compare(s.key, whole.key) < 0 {
-			whole.key = s.key
-		}
-		if open := len(end) == 1 && end[0] == 0; open || string(whole.end) != "\x00" && bytes.Compare(end, whole.end) > 0 {
-			whole.end = end
-		}
-	}
-	return []span{whole}
 }
 
 func (l *leasing) put(ctx context.Context, c *Client, req *etcdserverpb.PutRequest) (*PutResponse, error) {
