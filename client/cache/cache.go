@@ -29,7 +29,6 @@ import (
 	"fmt"
 	"iter"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -86,8 +85,8 @@ type Cache struct {
 	done   chan struct{}
 	err    error // set before done is closed
 
-	mu      sync.Mutex
-	changed chan struct{} // closed when the next view is published; nil until Wait needs it
+	waiters waiters
+	again   *time.Ticker // each tick makes one caller of Wait repeat the progress request
 }
 
 // New reads all keys with the prefix and returns the cache. ctx bounds only this initial read. An empty prefix
@@ -98,7 +97,7 @@ func New(ctx context.Context, c *client.Client, prefix string) (*Cache, error) {
 		return nil, fmt.Errorf("cache: read the keys with prefix %q: %w", prefix, err)
 	}
 	following, cancel := context.WithCancelCause(context.Background())
-	k.cancel = cancel
+	k.cancel, k.again = cancel, time.NewTicker(progressPause)
 	if !c.Tasks().Go(func() { k.routineFollow(following) }) {
 		cancel(nil)
 		return nil, client.ErrClosed
@@ -115,25 +114,20 @@ const progressPause = 100 * time.Millisecond
 // Wait blocks until the cache has reached revision, and returns a view of that revision or a later one. It
 // returns an error if ctx or the cache ends first.
 func (k *Cache) Wait(ctx context.Context, revision int64) (*View, error) {
-	var again *time.Ticker
+	if v, err := k.reached(revision); v != nil || err != nil {
+		return v, err
+	}
+	published, leave := k.waiters.add(revision)
+	defer leave()
 	for {
-		changed := k.next()
-		if errors.Is(k.Err(), ErrRestored) { // the revisions of the view are not those of the cluster
-			return nil, ErrRestored
+		if v, err := k.reached(revision); v != nil || err != nil {
+			return v, err
 		}
-		if v := k.View(); v.revision >= revision {
-			return v, nil
-		}
-		if again == nil {
-			// The revision may belong to a key outside the prefix. The watch reports such a revision only on request.
-			k.client.RequestProgressOf(k.onStream(context.Background()))
-			again = time.NewTicker(progressPause)
-			defer again.Stop()
-		}
+		// The revision may belong to a key outside the prefix. The watch reports such a revision only on request.
+		k.client.RequestProgressOf(k.onStream(context.Background()))
 		select {
-		case <-changed:
-		case <-again.C:
-			k.client.RequestProgressOf(k.onStream(context.Background()))
+		case <-published:
+		case <-k.again.C:
 		case <-k.done:
 			return nil, k.err
 		case <-ctx.Done():
@@ -142,14 +136,15 @@ func (k *Cache) Wait(ctx context.Context, revision int64) (*View, error) {
 	}
 }
 
-// next returns a channel that is closed when the next view is published.
-func (k *Cache) next() <-chan struct{} {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.changed == nil {
-		k.changed = make(chan struct{})
+// reached returns the newest view, or nil if that is below revision.
+func (k *Cache) reached(revision int64) (*View, error) {
+	if errors.Is(k.Err(), ErrRestored) { // the revisions of the view are not those of the cluster
+		return nil, ErrRestored
 	}
-	return k.changed
+	if v := k.View(); v.revision >= revision {
+		return v, nil
+	}
+	return nil, nil
 }
 
 // Latest returns a view that has all writes that were finished before the call. It makes a linearizable
@@ -193,15 +188,10 @@ func (k *Cache) Close() {
 	<-k.done
 }
 
-// publish stores a copy of k.keys as the view at revision, and wakes the callers of Wait.
+// publish stores a copy of k.keys as the view at revision, and wakes the callers of Wait that it satisfies.
 func (k *Cache) publish(revision int64) {
 	k.view.Store(&View{revision: revision, keys: k.keys.Clone()})
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.changed != nil {
-		close(k.changed)
-		k.changed = nil
-	}
+	k.waiters.wake(revision)
 }
 
 // fill reads all keys at one revision.
@@ -248,6 +238,7 @@ func (k *Cache) copy(ctx context.Context) error {
 
 func (k *Cache) routineFollow(ctx context.Context) {
 	defer close(k.done)
+	defer k.again.Stop()
 	for {
 		err := k.follow(ctx)
 		if errors.Is(err, errs.Compacted) {
