@@ -88,17 +88,15 @@ func (r *follower) routineFollow(ctx context.Context) {
 	}
 }
 
-// report gives the connection all addresses after each change, until the channel is closed.
+// report gives the connection all addresses after each change of an address, until the channel is closed.
 func (r *follower) report(updates endpoints.WatchChannel) {
 	all := map[string]string{}
+	reported := false
 	for changes := range updates {
-		for _, u := range changes {
-			if u.Op == endpoints.Add {
-				all[u.Key] = u.Endpoint.Addr
-			} else {
-				delete(all, u.Key)
-			}
+		if !apply(all, changes) && reported {
+			continue
 		}
+		reported = true
 		var s resolver.State
 		for _, address := range slices.Compact(slices.Sorted(maps.Values(all))) {
 			a := resolver.Address{Addr: address}
@@ -107,6 +105,21 @@ func (r *follower) report(updates endpoints.WatchChannel) {
 		}
 		_ = r.conn.UpdateState(s) // calls on the connection get the error
 	}
+}
+
+// apply updates the addresses by key, and reports whether that has changed any.
+func apply(all map[string]string, changes []*endpoints.Update) (changed bool) {
+	for _, u := range changes {
+		old, known := all[u.Key]
+		if u.Op == endpoints.Add {
+			all[u.Key] = u.Endpoint.Addr
+			changed = changed || !known || old != u.Endpoint.Addr
+		} else {
+			delete(all, u.Key)
+			changed = changed || known
+		}
+	}
+	return changed
 }
 
 // ResolveNow implements resolver.Resolver. The watch delivers all changes by itself.
