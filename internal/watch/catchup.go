@@ -69,12 +69,12 @@ func (h *Hub) slice(s *Stream, f *finding) (newest, open bool) {
 	case errors.Is(err, errs.Compacted), errors.Is(err, store.ErrReplaced), errors.Is(err, mvcc.ErrStale):
 		// The next attempt uses a newer view.
 	case errors.Is(err, errTooMuch):
-		s.share = max(1, len(f.list)/2)
+		*f.share = share(max(1, len(f.list)/2))
 	case err != nil:
 		s.sink.End(err) // s.behind stays set, so that no other goroutine uses s.found
 		return false, false
 	default:
-		s.adaptShare(f, s.tell(f, next))
+		f.share.adapt(f, s.tell(f, next))
 		s.sink.Flush()
 		f.recent = !f.recent
 		newest = next > f.view.Revision
@@ -127,7 +127,7 @@ func (s *Stream) plan() (f *finding, more bool) {
 	case full:
 		return nil, true
 	case len(s.lagging) == 0:
-		s.lagging, s.left, s.found, s.behind, s.share, s.turns = nil, 0, nil, false, 0, 0
+		s.lagging, s.left, s.found, s.behind, s.shares, s.turns = nil, 0, nil, false, shares{}, 0
 		s.answerLocked()
 		return nil, false
 	case len(kept) == 0:
@@ -150,7 +150,8 @@ func (s *Stream) findingLocked(view *mvcc.View, lagging []*watcher) *finding {
 	}
 	f := s.found
 	f.view, f.from, f.bytes = view, sliceStart(lagging, view.Revision, f.recent), 0
-	served := s.withinShare(lagging, f.from)
+	f.share = s.shares.of(lagging, f.from)
+	served := f.share.pick(lagging, f.from)
 	// Cancelled watchers must leave the list, or their events would count against the limits of the slice.
 	if !slices.Equal(f.list, served) {
 		f.list, f.index, f.search = slices.Clone(served), nil, search{credit: searchSteps}

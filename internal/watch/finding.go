@@ -25,6 +25,7 @@ type finding struct {
 
 	view  *mvcc.View
 	from  int64
+	share *share // of the stream, for this kind of slice
 	ahead mvcc.HistoryAhead
 	// recent is set for every second slice. See sliceStart.
 	recent bool

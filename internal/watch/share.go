@@ -1,10 +1,6 @@
 package watch
 
-import (
-	"cmp"
-	"slices"
-	"sort"
-)
+import "slices"
 
 // The functions of this file select the revision at which a slice begins, and the lagging watchers that it serves.
 
@@ -40,16 +36,46 @@ func lowestCursor(list []*watcher, least int64) (next int64) {
 	return next
 }
 
-// withinShare returns the watchers for a slice that begins at revision from. If the share limits their number, it reorders list
-// and selects the lowest cursors, so that a compaction finds no watcher far behind the others. Among equal cursors it selects
-// the watchers that began to lag last: a new watcher of quiet keys needs no room.
-func (s *Stream) withinShare(list []*watcher, from int64) []*watcher {
-	if s.share == 0 || s.share >= len(list) {
+// share is the most watchers of a slice; 0 for no limit.
+type share int
+
+// shares has a share for each kind of slice, because the events of recent watchers may be far smaller than those of a replay.
+type shares struct{ replay, recent share }
+
+// of returns the share for a slice that begins at revision from.
+func (s *shares) of(list []*watcher, from int64) *share {
+	if from > lowestCursor(list, 0) {
+		return &s.recent
+	}
+	return &s.replay
+}
+
+// pick returns the watchers for a slice that begins at revision from. If the share limits their number, it selects the lowest
+// cursors, so that a compaction finds no watcher far behind the others. Among equal cursors it selects the watchers that
+// began to lag last: a new watcher of quiet keys needs no room.
+func (s share) pick(list []*watcher, from int64) []*watcher {
+	if s == 0 || int(s) >= len(list) {
 		return list
 	}
-	slices.SortStableFunc(list, func(a, b *watcher) int { return cmp.Compare(b.next, a.next) })
-	end := sort.Search(len(list), func(i int) bool { return list[i].next < from })
-	return list[max(end-s.share, 0):end]
+	var cursors []int64
+	for _, w := range list {
+		if w.next >= from {
+			cursors = append(cursors, w.next)
+		}
+	}
+	slices.Sort(cursors)
+	n := min(int(s), len(cursors))
+	highest := cursors[n-1]
+	picked, ties := make([]*watcher, 0, n), n-slices.Index(cursors, highest)
+	for _, w := range slices.Backward(list) {
+		switch {
+		case w.next == highest && ties > 0:
+			picked, ties = append(picked, w), ties-1
+		case from <= w.next && w.next < highest:
+			picked = append(picked, w)
+		}
+	}
+	return picked
 }
 
 // A slice is costly if it has more (event, watcher) pairs, or more bytes of records.
@@ -58,13 +84,13 @@ const (
 	costlyBytes   = 1 << 20
 )
 
-// adaptShare is called after a slice. If the sink had no room for some watchers, their events were found
+// adapt is called after a slice. If the sink had no room for some watchers, their events were found
 // in vain. After a costly slice, the next ones then serve only as many watchers as there was room for.
-func (s *Stream) adaptShare(f *finding, unserved int) {
+func (s *share) adapt(f *finding, unserved int) {
 	switch {
-	case unserved == 0 && len(f.list) == s.share:
-		s.share *= 2
+	case unserved == 0 && len(f.list) == int(*s):
+		*s *= 2
 	case unserved > 0 && (len(f.batch.matches) > costlyMatches || f.bytes > costlyBytes):
-		s.share = max(1, len(f.list)-unserved)
+		*s = share(max(1, len(f.list)-unserved))
 	}
 }

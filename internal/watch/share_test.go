@@ -74,18 +74,21 @@ func TestCatchUp_NewQuietWatcherDoesNotWaitForItsTurn(t *testing.T) {
 	})
 }
 
-// A live watcher lags whenever the replay of the others has filled the sink.
-func TestCatchUp_RecentWatcherIsServedWithinTwoSlices(t *testing.T) {
-	const revisions = 2 * recentShare
+// Live watchers lag whenever the replay of the others has filled the sink.
+func TestCatchUp_RecentWatchersAreServedWithinTwoSlices(t *testing.T) {
+	const revisions, recent, firstID = 2 * recentShare, 20, 1000
 	for _, joinAfter := range []int{3, 4} {
 		slices := 0
 		crowd(t, 4, revisions, 1, costlyBytes, func(s *Stream, _ *finding) {
-			switch slices++; slices {
-			case joinAfter:
-				require.Less(t, s.share, len(s.lagging))
-				require.NoError(t, s.Create(Request{Key: []byte("quiet"), Start: 1 + revisions, ID: 1000}))
-			case joinAfter + 2:
-				require.EqualValues(t, 2+revisions, s.watchers[1000].next)
+			slices++
+			for id := int64(firstID); id < firstID+recent; id++ {
+				switch slices {
+				case joinAfter:
+					require.NotZero(t, s.shares.replay)
+					require.NoError(t, s.Create(Request{Key: []byte("quiet"), Start: 1 + revisions, ID: id}))
+				case joinAfter + 2:
+					require.EqualValues(t, 2+revisions, s.watchers[id].next)
+				}
 			}
 		})
 	}

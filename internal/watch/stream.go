@@ -63,8 +63,8 @@ type Stream struct {
 	found *finding // of the last slice; CatchUp uses its fields without the lock
 
 	// The fields from here on belong to CatchUp, which never runs concurrently for one stream.
-	share int // the most watchers of the next slice; 0 for no limit
-	turns int // slices for the watchers at the front of lagging
+	shares shares
+	turns  int // slices for the watchers at the front of lagging
 }
 
 // Open opens a stream. The parameter fragment is the size in bytes at which responses are split,
