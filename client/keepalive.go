@@ -35,7 +35,7 @@ type keeper struct {
 	mu struct {
 		sync.Mutex
 		kept     map[LeaseID]*kept
-		added    []LeaseID       // leases that were added since the last scan, and may need their first request
+		added    []LeaseID       // leases that may need a request before the next scan: new ones, and those with a slow answer
 		stale    map[LeaseID]int // pending requests of the stream for leases that were dropped since
 		former   *keepStream     // a silent stream that may still answer; nil for none
 		running  bool
@@ -44,7 +44,7 @@ type keeper struct {
 		heard    time.Time     // when the last answer came
 		takes    time.Duration // an upper estimate of the time that an answer takes
 	}
-	look chan struct{} // wakes routineKeep when a lease was added or removed
+	look chan struct{} // wakes routineKeep when added has grown, or a lease was removed
 	// asked has the member that answered last, and the members that were tried since. The next stream
 	// prefers a member outside this set.
 	asked members
@@ -364,6 +364,10 @@ func (k *keeper) renewedLocked(one *kept, res *LeaseKeepAliveResponse, asked, no
 		one.ttl, one.next = ttl, asked.Add(ttl/3)
 		k.setDeadlineLocked(one, asked.Add(ttl))
 		k.mu.takes = max(now.Sub(asked), k.mu.takes/2)
+		if !one.next.After(now) { // the answer has taken a third of the TTL
+			k.mu.added = append(k.mu.added, LeaseID(res.ID))
+			k.wake()
+		}
 	}
 	for out := range one.listeners {
 		select {

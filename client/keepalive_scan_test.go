@@ -76,6 +76,24 @@ func TestKeepAlive_RenewsALeaseOfOneSecondInTime(t *testing.T) {
 	})
 }
 
+func TestKeepAlive_KeepsAShortLeaseWithSlowAnswers(t *testing.T) {
+	for _, ttl := range []int64{1, 2, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			f := startNear(t, func(c *received) error {
+				return serveKeepAlive(c, func(int64) int64 {
+					c.pause(lifeOf(ttl) * 48 / 100)
+					return ttl
+				})
+			})
+			began := time.Now()
+			answers, err := connectTo(t, Config{Endpoints: []string{f.address}}).KeepAlive(within(t, time.Minute), 1)
+			require.NoError(t, err)
+			drained(answers)
+			require.Equal(t, time.Minute, time.Since(began), "TTL %d", ttl)
+		})
+	}
+}
+
 func TestKeepAlive_DropsALeaseWithAnEarlierDeadlineThanAllOthers(t *testing.T) {
 	var k keeper
 	now, short := time.Now(), &kept{}

@@ -62,7 +62,7 @@ func (k *keeper) untilScanLocked(one *kept, now time.Time) time.Duration {
 	if one.asked.IsZero() {
 		return min(one.next.Sub(now), left+time.Millisecond)
 	}
-	// After a slow answer the next request is due at once, so scans get more frequent towards the deadline.
+	// The answer may make the next request due soon, so scans get more frequent towards the deadline.
 	return min(k.patientLocked(one).Sub(now)+time.Millisecond, left/8)
 }
 
