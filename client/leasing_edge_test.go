@@ -14,6 +14,7 @@ import (
 	"etcd.alt/client"
 	"etcd.alt/client/cache"
 	"etcd.alt/client/concurrency"
+	"etcd.alt/server"
 )
 
 // A leasing key without a lease would block all writers for ever.
@@ -126,4 +127,24 @@ func TestLeasing_ALargeTransaction(t *testing.T) {
 	res, err := reader.Get(ctx, "050")
 	require.NoError(t, err)
 	require.Equal(t, "new", string(res.Kvs[0].Value))
+}
+
+func TestLeasing_ATransactionNearTheLimitsOfItsMember(t *testing.T) {
+	const puts, keyBytes = 20, 1000
+	for _, limit := range []func(*server.Config){
+		func(c *server.Config) { c.MaxTxnOps = puts + 1 },
+		func(c *server.Config) { c.MaxRequestBytes = 2 * puts * keyBytes },
+	} {
+		c, ctx := open(t, limit)
+		writer, release := c.Leasing("leases/")
+		defer release()
+		var ops []client.Op
+		for i := range 3 * puts {
+			ops = append(ops, client.OpPut(fmt.Sprintf("%0*d", keyBytes, i), "v"))
+		}
+		_, err := writer.Txn().Then(ops[:puts]...).Commit(ctx)
+		require.NoError(t, err)
+		_, err = writer.Txn().Then(ops...).Commit(ctx)
+		require.ErrorContains(t, err, "too ")
+	}
 }

@@ -82,6 +82,9 @@ func (l *leasing) write(ctx context.Context, c *Client, op *etcdserverpb.Request
 		res, err := call[TxnResponse](ctx, c, methodTxn, txn)
 		l.endWrite(own, err == nil && res.Succeeded)
 		switch {
+		case len(spans) > 1 && (errors.Is(err, errs.TooManyOps) || errors.Is(err, errs.RequestTooLarge)):
+			spans = merged(spans, 1) // the conditions may have exceeded the limit
+			continue
 		case err != nil:
 			return nil, nil, err
 		case !res.Succeeded:

@@ -18,7 +18,7 @@ import (
 )
 
 // open starts a member and returns its client.
-func open(t *testing.T) (*client.Client, context.Context) {
+func open(t *testing.T, changes ...func(*server.Config)) (*client.Client, context.Context) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the race detector takes long for the largest tests
 	t.Cleanup(cancel)
@@ -28,6 +28,9 @@ func open(t *testing.T) (*client.Client, context.Context) {
 	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: member.FreeAddress(t)}}
 	c.UnsafeNoFsync = true
 	c.BcryptCost = 4
+	for _, change := range changes {
+		change(c)
+	}
 	m, err := server.Start(ctx, c, zap.NewNop())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, m.Close()) })
