@@ -63,7 +63,7 @@ func (t *tool) peekLine(limit int) string {
 var attemptedTxn = regexp.MustCompile(strings.Join([]string{
 	`^(val|value|ver|version|c|create|m|mod|lease)\s*["(\[]`,
 	`^(val|value|ver|version|create|mod|lease|put|get|del)\s`,
-	`^\w+\s*\(("|.*\)\s*!?[=<>~])`,
+	`^\w+\s*\(("|.*\)\s*!?[=<>~"])`,
 	`\b(val|value|ver|version|create|mod|lease)\(`,
 	`\(".*"\)\s*[=!<>~]`,
 	`\s[=!<>~]+\s`,

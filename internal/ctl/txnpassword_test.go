@@ -37,7 +37,7 @@ func TestTxn_FindsThePasswordBeforeOrAfterIt(t *testing.T) {
 func TestTxn_TakesNoMistypedComparisonForThePassword(t *testing.T) {
 	for _, line := range []string{
 		`valeu("a") = "b"`, `value("a"="b"`, `value(a)==b`, `value(a)>=b`, `value "a" = "b"`, `mod(a) > x`, `value("a")`, "put a b",
-		`value "a"="b"`, `value["a"]=="b"`, `mod(a) 5`, `Value(a)=b`, `valeu a != b`, `valeu(a)!=b`,
+		`value "a"="b"`, `value["a"]=="b"`, `mod(a) 5`, `Value(a)=b`, `valeu a != b`, `valeu(a)!=b`, `valeu(a)!"b"`,
 		`-e value("a")="b"`, "\ufeffvalue(a)=b", `create-revision("a")="0"`, `"value(a)=b"`,
 	} {
 		_, err := withoutPassword(t, strings.NewReader(line+"\n\nput a c\n\n\npw\n"), io.Discard).readTxn(false)
