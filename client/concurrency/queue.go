@@ -30,6 +30,7 @@ import (
 // items to others pauses for up to half a second.
 //
 // Dequeue also writes a key below <name>/taken/. So a consumer needs that permission, and fails during the alarm NOSPACE.
+// That key stays until the session ends. A program that uses ever new queue names must replace its session from time to time.
 type PriorityQueue struct {
 	s      *Session
 	name   string
