@@ -178,11 +178,20 @@ func callOn[R any, M message[R]](ctx context.Context, c *Client, conn *grpc.Clie
 // invoke makes one attempt of a call.
 func (c *Client) invoke(ctx context.Context, conn *grpc.ClientConn, token string, m method, req, res proto.Message) error {
 	if conn != c.conn { // to a single endpoint
-		return translate(ctx, conn.Invoke(outgoing(ctx, token), m.path, req, res))
+		return translate(ctx, c.exchange(outgoing(ctx, token), conn, m, req, res))
 	}
 	a := c.try(ctx, m)
 	defer a.cancel()
-	return a.end(translate(ctx, conn.Invoke(outgoing(a.ctx, token), m.path, req, res)))
+	return a.end(translate(ctx, c.exchange(outgoing(a.ctx, token), conn, m, req, res)))
+}
+
+// exchange sends a request and waits for its response. It returns the error of gRPC.
+func (c *Client) exchange(ctx context.Context, conn *grpc.ClientConn, m method, req, res proto.Message) error {
+	err := conn.Invoke(ctx, m.path, req, res)
+	if err != nil && ctx.Err() != nil {
+		c.backlog.Abandon(proto.Size(req))
+	}
+	return err
 }
 
 // repeat runs attempts, each with the current token, until one succeeds, one has a permanent

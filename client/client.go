@@ -43,6 +43,7 @@ type shared struct {
 	config  Config
 	members *directory
 	conn    *grpc.ClientConn
+	backlog dial.Backlog
 	auth    *login // nil if there is neither user nor token
 	logger  *zap.Logger
 	closing sync.Once
@@ -87,7 +88,7 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 		grpc.WithResolvers(d),
 		grpc.WithDefaultServiceConfig(spread),
 		grpc.WithContextDialer(dial.Dialer{Timeout: c.config.DialTimeout, Silence: c.silence()}.Dial),
-		grpc.WithTransportCredentials(countingCredentials{dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure()))}),
+		grpc.WithTransportCredentials(countingCredentials{c.backlog.Wrap(dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure())))}),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.attemptTimeout()}),
 		grpc.WithDefaultCallOptions(
 			grpc.WaitForReady(true),

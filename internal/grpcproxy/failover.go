@@ -29,7 +29,9 @@ type invoker func(ctx context.Context, path string, request raw) (raw, error)
 
 // invokeOnce is the invoker for calls that must not be repeated.
 func (p *Proxy) invokeOnce(ctx context.Context, path string, request raw) (answer raw, err error) {
-	err = p.conn.Invoke(ctx, path, request, &answer)
+	if err = p.conn.Invoke(ctx, path, request, &answer); err != nil && ctx.Err() != nil {
+		p.backlog.Abandon(len(request))
+	}
 	return answer, err
 }
 

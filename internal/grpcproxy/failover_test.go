@@ -2,6 +2,7 @@ package grpcproxy
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -126,4 +127,26 @@ func TestFailover_FindsAMemberThatMakesTokens(t *testing.T) {
 	refusals.Store(0)
 	require.ErrorContains(t, logIn(r), errs.VerifyOnly.Error())
 	require.LessOrEqual(t, refusals.Load(), int64(3))
+}
+
+// gRPC keeps the requests of calls that have timed out until the socket takes them, or the connection ends.
+func TestFailover_EndsAConnectionThatKeepsManyRequests(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", member.FreeAddress(t))
+	require.NoError(t, err)
+	member.Deaf(t, l)
+	r := to(t, l.Addr().String())
+	request := make(raw, 1<<20)
+	waiting := make(chan error, 1)
+	go func() {
+		_, err := r.p.invokeOnce(r.ctx, txnPath, request)
+		waiting <- err
+	}()
+	for calls := 0; len(waiting) == 0; calls++ {
+		require.Less(t, calls, 1000)
+		ctx, cancel := context.WithTimeout(r.ctx, 20*time.Millisecond)
+		_, _ = r.p.invokeOnce(ctx, txnPath, request) // it times out, or ends with the connection
+		cancel()
+	}
+	require.Equal(t, codes.Unavailable, status.Code(<-waiting))
 }

@@ -20,6 +20,7 @@ import (
 	"etcd.alt/api/wire"
 	"etcd.alt/client"
 	"etcd.alt/internal/caller"
+	"etcd.alt/internal/dial"
 	"etcd.alt/internal/listen"
 	"etcd.alt/internal/rpc"
 )
@@ -64,6 +65,7 @@ type Proxy struct {
 	config   Config
 	logger   *zap.Logger
 	conn     *grpc.ClientConn
+	backlog  dial.Backlog // of conn
 	resolver *manual.Resolver
 	members  atomic.Pointer[[]endpoint]
 	express  *caller.Set // for small calls
@@ -130,7 +132,7 @@ func New(c Config) (*Proxy, error) {
 	if len(endpoints) > 1 {
 		p.endAlone()
 	}
-	if p.conn, p.resolver, err = connect(&c, endpoints); err != nil {
+	if p.conn, p.resolver, err = connect(&c, endpoints, &p.backlog); err != nil {
 		return nil, err
 	}
 	var config func() *tls.Config

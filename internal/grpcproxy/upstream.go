@@ -92,7 +92,7 @@ func state(endpoints []endpoint) resolver.State {
 
 // connect returns the connection to the members. Calls are distributed round-robin over the reachable members.
 // Endpoints may be replaced through the resolver.
-func connect(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, error) {
+func connect(c *Config, endpoints []endpoint, backlog *dial.Backlog) (*grpc.ClientConn, *manual.Resolver, error) {
 	r := manual.NewBuilderWithScheme("members")
 	r.InitialState(state(endpoints))
 	creds := insecure.NewCredentials()
@@ -102,7 +102,7 @@ func connect(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolve
 	options := []grpc.DialOption{
 		grpc.WithResolvers(r),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),
-		grpc.WithTransportCredentials(dial.FirstByteWithin(patience, creds)),
+		grpc.WithTransportCredentials(backlog.Wrap(dial.FirstByteWithin(patience, creds))),
 		grpc.WithContextDialer(dial.Dialer{Timeout: patience}.Dial),
 		grpc.WithIdleTimeout(0),
 		grpc.WithDisableRetry(),

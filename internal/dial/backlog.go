@@ -1,0 +1,131 @@
+package dial
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+)
+
+const (
+	// maxAbandoned limits the bytes of the calls that end during one blocked write.
+	maxAbandoned = 32 << 20
+	// callOverhead stands for the headers and the stream of a call, and for the unused part of its buffer.
+	callOverhead = 16 << 10
+	// leastBlocked is how long a write may block in any case. Many calls may end at once during a short pause of a member.
+	leastBlocked = time.Second
+)
+
+// errBacklog is the error of a connection that a Backlog has closed.
+var errBacklog = errors.New("the member reads no requests, and too many calls have timed out")
+
+// Backlog limits the memory of calls that have ended without an answer. While a write to a socket blocks, gRPC keeps their
+// requests in its queue. So callers with short deadlines would fill the memory if a member hangs. Backlog closes such a
+// connection, which frees the queue. The zero value is valid, and it is safe for concurrent use.
+type Backlog struct {
+	mu    sync.Mutex
+	conns map[*backlogConn]blockedWrite
+}
+
+// blockedWrite is the write that was in progress when the last call ended.
+type blockedWrite struct {
+	number    uint64    // of backlogConn.steps
+	since     time.Time // when the first call ended during it
+	abandoned int       // bytes of all such calls
+}
+
+// Wrap returns credentials that add each connection to b.
+func (b *Backlog) Wrap(c credentials.TransportCredentials) credentials.TransportCredentials {
+	return backlogCredentials{c, b}
+}
+
+// Abandon is called when the context of a call has ended before its answer. size is the size of its request in bytes. The
+// call counts for each blocked connection.
+func (b *Backlog) Abandon(size int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for c, w := range b.conns {
+		number := c.steps.Load()
+		if number%2 == 0 {
+			continue
+		}
+		if number != w.number {
+			w = blockedWrite{number: number, since: time.Now()}
+		}
+		w.abandoned = min(w.abandoned+size+callOverhead, maxAbandoned)
+		b.conns[c] = w
+		if w.abandoned == maxAbandoned && time.Since(w.since) >= leastBlocked {
+			c.ended.Store(true)
+			_ = c.Conn.Close() // gRPC gets an error from its write, and then calls c.Close
+		}
+	}
+}
+
+func (b *Backlog) add(conn net.Conn) *backlogConn {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.conns == nil {
+		b.conns = map[*backlogConn]blockedWrite{}
+	}
+	c := &backlogConn{Conn: conn, backlog: b}
+	b.conns[c] = blockedWrite{}
+	return c
+}
+
+type backlogCredentials struct {
+	credentials.TransportCredentials
+	backlog *Backlog
+}
+
+// ClientHandshake implements credentials.TransportCredentials.
+func (c backlogCredentials) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	added := c.backlog.add(conn)
+	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, added)
+	if err != nil {
+		_ = added.Close()
+	}
+	return conn, info, err
+}
+
+// Clone implements credentials.TransportCredentials.
+func (c backlogCredentials) Clone() credentials.TransportCredentials {
+	return c.backlog.Wrap(c.TransportCredentials.Clone())
+}
+
+// backlogConn shows whether a write is in progress. One goroutine writes at a time.
+type backlogConn struct {
+	net.Conn
+	backlog *Backlog
+	steps   atomic.Uint64 // counts the beginnings and the ends of writes, so it is odd during one
+	ended   atomic.Bool   // by Abandon
+}
+
+// Read implements net.Conn.
+func (c *backlogConn) Read(b []byte) (int, error) { return c.explain(c.Conn.Read(b)) }
+
+// Write implements net.Conn.
+func (c *backlogConn) Write(b []byte) (int, error) {
+	c.steps.Add(1)
+	defer c.steps.Add(1)
+	return c.explain(c.Conn.Write(b))
+}
+
+// explain returns its arguments, but errBacklog for an error that Abandon has caused.
+func (c *backlogConn) explain(n int, err error) (int, error) {
+	if err != nil && c.ended.Load() {
+		return n, errBacklog
+	}
+	return n, err
+}
+
+// Close implements net.Conn.
+func (c *backlogConn) Close() error {
+	c.backlog.mu.Lock()
+	delete(c.backlog.conns, c)
+	c.backlog.mu.Unlock()
+	return c.Conn.Close()
+}
