@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -34,6 +35,27 @@ func TestCall_EndsAConnectionThatKeepsManyRequests(t *testing.T) {
 		require.Len(t, waiting, 1)
 		err := <-waiting
 		require.Equal(t, codes.Unavailable, status.Code(err))
-		require.ErrorContains(t, err, "the member reads no requests")
+		require.ErrorContains(t, err, "the socket to the member is full")
+	})
+}
+
+func TestCall_WaitingRequestsTakeAboutTheirSize(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		const calls, size = 200, 40 << 10
+		address, value := nowhere(), strings.Repeat("v", size)
+		member.Deaf(t, listenNear(t, address))
+		c := connectTo(t, Config{Endpoints: []string{address}})
+		before := heap()
+		for range calls {
+			go func() { _, _ = c.Put(t.Context(), "k", value) }() // it ends with the test
+		}
+		synctest.Wait()
+		require.Less(t, heap()-before, int64(8*calls*size))
 	})
 }

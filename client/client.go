@@ -92,6 +92,7 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.attemptTimeout()}),
 		grpc.WithDefaultCallOptions(
 			grpc.WaitForReady(true),
+			grpc.ForceCodecV2(newCodec()),
 			grpc.MaxCallSendMsgSize(c.config.MaxCallSendMsgSize),
 			grpc.MaxCallRecvMsgSize(c.config.MaxCallRecvMsgSize),
 		),

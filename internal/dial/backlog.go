@@ -21,7 +21,7 @@ const (
 )
 
 // errBacklog is the error of a connection that a Backlog has closed.
-var errBacklog = errors.New("the member reads no requests, and too many calls have timed out")
+var errBacklog = errors.New("the socket to the member is full, and too many calls have timed out")
 
 // Backlog limits the memory of calls that have ended without an answer. While a write to a socket blocks, gRPC keeps their
 // requests in its queue. So callers with short deadlines would fill the memory if a member hangs. Backlog closes such a
