@@ -258,9 +258,9 @@ func (k *keeper) meanwhile(do func()) {
 	for {
 		select {
 		case <-look.C:
-			k.dropExpired(time.Now())
+			k.dropLateIfDue(time.Now())
 		case <-done:
-			k.dropExpired(time.Now())
+			k.dropLateIfDue(time.Now())
 			return
 		}
 	}

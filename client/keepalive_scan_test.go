@@ -98,11 +98,11 @@ func TestKeepAlive_DropsALeaseWithAnEarlierDeadlineThanAllOthers(t *testing.T) {
 	var k keeper
 	now, short := time.Now(), &kept{}
 	k.mu.kept = map[LeaseID]*kept{1: {deadline: now.Add(time.Hour)}, 2: {deadline: now.Add(3 * shortestLook)}}
-	k.dropExpired(now)
+	k.dropLateIfDue(now)
 	k.mu.kept[3] = short
 	k.setDeadlineLocked(short, now.Add(shortestLook))
-	k.dropExpired(now.Add(2 * shortestLook))
+	k.dropLateIfDue(now.Add(2 * shortestLook))
 	require.Len(t, k.mu.kept, 2)
-	k.dropExpired(now.Add(4 * shortestLook))
+	k.dropLateIfDue(now.Add(4 * shortestLook))
 	require.Len(t, k.mu.kept, 1)
 }

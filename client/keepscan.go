@@ -11,9 +11,9 @@ const (
 	shortestLook = 20 * time.Millisecond
 	// firstLook bounds the time from a new lease to the next scan. Its TTL may be as short as a second.
 	firstLook = time.Second / 3
-	// A scan also renews the leases that are due within 1/earlyShare of their TTL. Many leases would otherwise need
+	// A scan also renews the leases that are due within 1/earlyFraction of their TTL. Many leases would otherwise need
 	// a scan after each shortestLook.
-	earlyShare = 30
+	earlyFraction = 30
 )
 
 // due scans for the leases that need a request now, and returns them with the time of the next scan. It marks those leases as
@@ -26,7 +26,7 @@ func (k *keeper) due(now time.Time) (ids []LeaseID, scan time.Time) {
 		wait = firstLook
 	}
 	for id, one := range k.mu.kept {
-		if one.asked.IsZero() && one.next.Sub(now) <= min(one.ttl/earlyShare, longestLook) {
+		if one.asked.IsZero() && one.next.Sub(now) <= min(one.ttl/earlyFraction, longestLook) {
 			ids = append(ids, id)
 			one.asked = now
 		}
@@ -73,8 +73,8 @@ func (k *keeper) setDeadlineLocked(one *kept, deadline time.Time) {
 	}
 }
 
-// dropExpired is like dropLate, but does not scan before the earliest deadline.
-func (k *keeper) dropExpired(now time.Time) {
+// dropLateIfDue is like dropLate, but does not scan before the earliest deadline.
+func (k *keeper) dropLateIfDue(now time.Time) {
 	k.mu.Lock()
 	due := now.After(k.mu.earliest)
 	k.mu.Unlock()

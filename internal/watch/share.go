@@ -13,15 +13,15 @@ const mostServed = 8192
 // follow each other closely.
 const mostTurns = 16
 
-// recentShare defines recent watchers: they lack at most 1/recentShare of the revisions that the last one lacks.
-const recentShare = 16
+// recentFraction defines recent watchers: they lack at most 1/recentFraction of the revisions that the last one lacks.
+const recentFraction = 16
 
 // sliceStart returns the first revision of a slice, which is the lowest cursor of the watchers. If recent is set, it is the
 // lowest cursor of the recent ones, if there are any. Otherwise they would get no event until the others have replayed their history.
 func sliceStart(list []*watcher, newest int64, recent bool) int64 {
 	from := lowestCursor(list, 0)
 	if recent {
-		return max(from, lowestCursor(list, newest-(newest-from)/recentShare))
+		return max(from, lowestCursor(list, newest-(newest-from)/recentFraction))
 	}
 	return from
 }

@@ -76,7 +76,7 @@ func TestCatchUp_NewQuietWatcherDoesNotWaitForItsTurn(t *testing.T) {
 
 // Live watchers lag whenever the replay of the others has filled the sink.
 func TestCatchUp_RecentWatchersAreServedWithinTwoSlices(t *testing.T) {
-	const revisions, recent, firstID = 2 * recentShare, 20, 1000
+	const revisions, recent, firstID = 2 * recentFraction, 20, 1000
 	for _, joinAfter := range []int{3, 4} {
 		slices := 0
 		crowd(t, 4, revisions, 1, costlyBytes, func(s *Stream, _ *finding) {
