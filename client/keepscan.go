@@ -2,8 +2,8 @@ package client
 
 import "time"
 
-// The functions of this file find the leases that need a request or have expired. A scan visits all leases, so it runs only when
-// one of them needs it.
+// The functions of this file find the leases that need a request or have expired. A scan visits all leases, so the next one is planned
+// for the time at which a lease needs it.
 
 const (
 	// longestLook and shortestLook bound the time between two scans.

@@ -63,8 +63,8 @@ type WatchChan <-chan WatchResponse
 // a stream has ended, new watches get another one. Only the cancellation and the outgoing metadata of ctx reach the member.
 //
 // A watch that is not read does not delay others. The client buffers its events until they exceed 256 KiB, and
-// requests later events once the buffered ones have been read. From then on, the watch may also use half of what is
-// free of 32 MiB that all watches of the client share.
+// requests later events once the buffered ones have been read. From then on, the watch may also use a buffer of
+// 32 MiB that all watches of the client share, up to half of its free space.
 func (c *Client) Watch(ctx context.Context, key string, options ...OpOption) WatchChan {
 	op := newOp(kindWatch, key, options)
 	if op.err != nil {

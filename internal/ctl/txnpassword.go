@@ -40,7 +40,8 @@ func (t *tool) checkEmptyPassword(text *txnText) error {
 	return err
 }
 
-// hidePassword returns err, the error for a line of a transaction. If that line may be the password, it returns an error without its text.
+// hidePassword returns err, the error for a line of a transaction. While the password is missing, it returns an error without
+// the text of that line, unless the line resembles a comparison or an operation.
 func (t *tool) hidePassword(line string, err error) error {
 	if t.global.lacksPassword() && !attemptedTxn.MatchString(line) {
 		return badInput("invalid txn request; if the last line is the password, an empty line is missing before it")

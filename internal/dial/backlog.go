@@ -14,7 +14,7 @@ import (
 const (
 	// maxAbandoned limits the bytes of the calls that end during one blocked write.
 	maxAbandoned = 32 << 20
-	// callOverhead stands for the headers and the stream of a call, and for the unused part of its buffer.
+	// callOverhead stands for the headers and the stream of a call, with a margin.
 	callOverhead = 16 << 10
 	// leastBlocked is how long a write may block in any case. Many calls may end at once during a short pause of a member.
 	leastBlocked = time.Second
