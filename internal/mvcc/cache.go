@@ -12,8 +12,9 @@ type value struct {
 	used atomic.Bool // read since the last round of the clock
 }
 
-// valueOverhead is the memory of a cached value in addition to its bytes.
-const valueOverhead = 72
+// valueOverhead is the memory of a cached value in addition to its bytes: the value, its place in the queue, and the version.
+// The version counts because the queue keeps it in memory after a sweep.
+const valueOverhead = 96
 
 // cache limits the bytes of the values that are attached to versions. A hit is one atomic load.
 // Only misses, filling and evicting take the lock. Values are evicted by a clock algorithm: a value

@@ -1,11 +1,13 @@
 package mvcc
 
 import (
+	"runtime"
 	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"etcd.alt/internal/store"
 	"etcd.alt/test/sim/disk"
 )
 
@@ -116,4 +118,21 @@ func TestScaleCache_LimitsTheValuesInMemory(t *testing.T) {
 		commit(t, s, u)
 	}
 	require.InDelta(t, leastScaled-1<<20, u.keyspace.cache.bytes(), 1<<20)
+}
+
+// After a sweep, only the queue of the cache keeps a version in memory.
+func TestCache_CountsTheMemoryOfSweptVersions(t *testing.T) {
+	heap := func() int64 {
+		runtime.GC()
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	const budget = 32 << 20
+	before, c := heap(), newCache(budget)
+	for range 500_000 {
+		c.put(newVersion(store.Revision{}, 1, 1, 0), make([]byte, 20))
+	}
+	require.InEpsilon(t, budget, heap()-before, 0.1)
+	runtime.KeepAlive(c)
 }
