@@ -93,3 +93,27 @@ func TestCatchUp_RecentWatchersAreServedWithinTwoSlices(t *testing.T) {
 		})
 	}
 }
+
+func TestShare_PicksTheLowestCursorsAndNoMore(t *testing.T) {
+	var list []*watcher
+	for id, next := range []int64{7, 3, 5, 7, 9, 7} {
+		list = append(list, &watcher{id: int64(id), next: next})
+	}
+	for _, c := range []struct {
+		share share
+		from  int64
+		want  []int64
+	}{
+		{share: 0, from: 3, want: []int64{0, 1, 2, 3, 4, 5}},
+		{share: 1, from: 3, want: []int64{1}},
+		{share: 3, from: 3, want: []int64{1, 2, 5}},
+		{share: 3, from: 5, want: []int64{2, 3, 5}},
+		{share: 5, from: 9, want: []int64{4}},
+	} {
+		var ids []int64
+		for _, w := range c.share.pick(list, c.from) {
+			ids = append(ids, w.id)
+		}
+		require.ElementsMatch(t, c.want, ids, "%+v", c)
+	}
+}
