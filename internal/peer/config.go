@@ -127,7 +127,7 @@ func CheckURLs(urls []string) error {
 // timing has all durations of a Transport. Tests use shorter ones.
 type timing struct {
 	heartbeat  time.Duration // between two link heartbeats of a stream
-	idle       time.Duration // bounds each read and each write of a stream
+	idle       time.Duration // bounds each read and each write of a stream, and a read of a snapshot that its leader sends again
 	redial     time.Duration // the first pause after a failure to connect
 	redialMax  time.Duration // bounds the pause while no connection to the member can be made
 	refusedMax time.Duration // bounds the pause after any other failure, such as a refusal by the member

@@ -294,7 +294,7 @@ func (t *Transport) receive(ours string, from uint64, l *link, m *raftpb.Message
 	if ours != "" && ours != archiveFormat {
 		return save(fmt.Errorf("its format %q is of another version of this program", ours))
 	}
-	defer t.receptions.begin(m.GetTerm(), body)()
+	defer t.receptions.begin(m.GetTerm(), body, t.timing.idle)()
 	if err := t.cfg.ReceiveSnapshot(m, body, ours == ""); err != nil {
 		return save(err)
 	}
@@ -326,9 +326,10 @@ type patient struct {
 	control *http.ResponseController
 	stop    func() bool
 
-	mu     sync.Mutex
-	ended  error // if set, all reads fail with it
-	closed bool  // the request is over
+	mu      sync.Mutex
+	ended   error     // if set, all reads fail with it
+	closed  bool      // the request is over
+	reading time.Time // when the running read began; zero if there is none
 }
 
 func newPatient(t *Transport, l *link, w http.ResponseWriter, body io.Reader) *patient {
@@ -369,19 +370,31 @@ func (p *patient) Read(b []byte) (int, error) {
 		p.mu.Unlock()
 		return 0, err
 	}
-	err := p.control.SetReadDeadline(time.Now().Add(p.t.timing.bulk))
+	p.reading = time.Now()
+	err := p.control.SetReadDeadline(p.reading.Add(p.t.timing.bulk))
 	p.mu.Unlock()
 	if err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	n, err := p.body.Read(b)
 	p.took(n)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.reading = time.Time{}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		p.mu.Lock()
 		err = cmp.Or(p.ended, err)
-		p.mu.Unlock()
 	}
 	return n, err
+}
+
+// waited returns how long the running read has blocked, or 0 if there is none.
+func (p *patient) waited() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.reading.IsZero() {
+		return 0
+	}
+	return time.Since(p.reading)
 }
 
 func (p *patient) took(n int) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 )
 
 // receptions has the snapshots that are being received. It is safe for concurrent use.
@@ -18,19 +19,21 @@ type reception struct {
 	done chan struct{}
 }
 
-var errSuperseded = errors.New("peer: the leader of a later term sends a snapshot")
+var errSuperseded = errors.New("peer: the leader sends another snapshot")
 
-// begin interrupts the snapshots of earlier terms, and blocks until they have ended. A member stores one snapshot
-// at a time, so the open connection of a failed leader would otherwise block the next leader for timing.bulk.
-// The caller must call end.
-func (rs *receptions) begin(term uint64, body *patient) (end func()) {
+// begin interrupts other snapshots, and blocks until they have ended. A member stores one snapshot at a time, so
+// a dead connection would otherwise block the leader for timing.bulk. The caller must call end.
+//
+// A snapshot of an earlier term is always interrupted. One of the same term must have waited for bytes longer than stalled:
+// the leader answers each failure with another snapshot, so its transfers could interrupt each other for ever.
+func (rs *receptions) begin(term uint64, body *patient, stalled time.Duration) (end func()) {
 	own := &reception{term: term, body: body, done: make(chan struct{})}
 	rs.mu.Lock()
 	others := slices.Clone(rs.running)
 	rs.running = append(rs.running, own)
 	rs.mu.Unlock()
 	for _, r := range others {
-		if r.term < term {
+		if r.term < term || r.term == term && r.body.waited() > stalled {
 			r.body.end(errSuperseded)
 			<-r.done
 		}

@@ -3,6 +3,7 @@ package peer
 import (
 	"errors"
 	"io"
+	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-func TestSnapshot_OnlyALaterTermInterruptsAStalledTransfer(t *testing.T) {
+func TestSnapshot_ALaterTermInterruptsAStalledTransfer(t *testing.T) {
 	a, b, c := start(t, 1, listen(t)), start(t, 2, listen(t)), start(t, 3, listen(t))
 	introduce(t, a, b, c)
 	soon(t, func() bool { return a.link(2).takesSnapshots() && c.link(2).takesSnapshots() })
@@ -48,18 +49,18 @@ func TestSnapshot_OnlyALaterTermInterruptsAStalledTransfer(t *testing.T) {
 	require.True(t, superseded.Load())
 }
 
-func TestReceptions_WaitOnlyForEarlierTerms(t *testing.T) {
+func TestReceptions_WaitForEarlierTerms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var rs receptions
 		first := &patient{closed: true}
-		end := rs.begin(4, first)
-		rs.begin(4, &patient{closed: true})()
+		end := rs.begin(4, first, usual.idle)
+		rs.begin(4, &patient{closed: true}, usual.idle)()
 		require.NoError(t, first.ended)
 
 		var ended atomic.Int32
 		for _, term := range []uint64{6, 5, 7} {
 			go func() {
-				rs.begin(term, &patient{closed: true})()
+				rs.begin(term, &patient{closed: true}, usual.idle)()
 				ended.Add(1)
 			}()
 			synctest.Wait()
@@ -69,5 +70,31 @@ func TestReceptions_WaitOnlyForEarlierTerms(t *testing.T) {
 		synctest.Wait()
 		require.EqualValues(t, 3, ended.Load())
 		require.Empty(t, rs.running)
+	})
+}
+
+// A NAT has dropped the connection, and only the leader has got a reset.
+func TestReceptions_TheSameTermInterruptsOnlyASilentTransfer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var rs receptions
+		r, w := io.Pipe()
+		first := newPatient(&Transport{timing: usual, stopped: t.Context()}, nil, httptest.NewRecorder(), r)
+		defer first.close()
+		end := rs.begin(4, first, usual.idle)
+		go io.Copy(io.Discard, first)
+		again := func() error {
+			go func() { rs.begin(4, &patient{closed: true}, usual.idle)() }()
+			synctest.Wait()
+			return first.ended
+		}
+		for range 3 {
+			synctest.Sleep(usual.idle)
+			require.NoError(t, again())
+			w.Write([]byte{1})
+		}
+		synctest.Sleep(usual.idle + 1)
+		require.ErrorIs(t, again(), errSuperseded)
+		w.Close()
+		end()
 	})
 }
