@@ -93,7 +93,27 @@ func (d *Data) Archive(index uint64) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newArchive(d.directory.fs, dir)
+	a, err := newArchive(d.directory.fs, dir)
+	if err != nil {
+		return nil, d.CopyError(index, err)
+	}
+	return copyArchive{a, d, index}, nil
+}
+
+// copyArchive reads a copy that Discard may delete meanwhile.
+type copyArchive struct {
+	*archive
+	data  *Data
+	index uint64
+}
+
+// Read implements io.Reader. It fails as soon as the copy is discarded, because the rest of the transfer would be in vain.
+func (a copyArchive) Read(p []byte) (int, error) {
+	n, err := a.archive.Read(p)
+	if dir, _ := a.data.copyOf(a.index); dir != a.dir && err != io.EOF { // a later copy may have the same index
+		return 0, discarded(a.index)
+	}
+	return n, err
 }
 
 // ArchiveFormat2 is Archive in the format that members of the first released version read. It writes a second copy,
@@ -162,9 +182,13 @@ func (d *Data) OpenCopy(index uint64) (*store.Store, error) {
 // meanwhile, err would blame its missing files on the disk.
 func (d *Data) CopyError(index uint64, err error) error {
 	if _, gone := d.copyOf(index); err != nil && gone != nil {
-		return fmt.Errorf("datadir: the copy up to entry %d was discarded while it was read", index)
+		return discarded(index)
 	}
 	return err
+}
+
+func discarded(index uint64) error {
+	return fmt.Errorf("datadir: the copy up to entry %d was discarded while it was read", index)
 }
 
 // copyOf returns the directory of the copy that ends at entry index.

@@ -308,3 +308,16 @@ func TestReceive_RefusesAWrongOrDamagedArchive(t *testing.T) {
 	require.ErrorContains(t, d.Receive(9, 3, bytes.NewReader(archive)), "the snapshot is of cluster")
 	require.NoError(t, errors.Join(d.Log.Close(), d.Close()))
 }
+
+// An error about a missing file would look like damage of the disk.
+func TestArchive_EndsWhenItsCopyIsDiscarded(t *testing.T) {
+	d := openMember(t, disk.New(), 1)
+	archiveOf(t, d)
+	r, err := d.Archive(9)
+	require.NoError(t, err)
+	defer r.Close()
+	d.Discard(9, func(err error) { t.Error(err) })
+	got, err := io.ReadAll(r)
+	require.ErrorContains(t, err, "was discarded while it was read")
+	require.Empty(t, got)
+}
