@@ -167,6 +167,7 @@ func (m *Member) giveAway() {
 		select {
 		case <-look.C:
 		case <-over.C:
+			m.logger.Warn("leadership transfer failed: no other member leads after an election timeout")
 			return
 		case <-m.replica.Done():
 			return
