@@ -182,7 +182,7 @@ func New(c Config) (*Node, error) {
 		transfer:    transfer{repeatTicks: c.ElectionTicks / 2},
 		repeats:     repeats{},
 		empties:     emptyAppends{},
-		activity:    activity{last: map[uint64]int64{}, accepted: map[uint64]acceptance{}, patience: 2 * int64(c.ElectionTicks)},
+		activity:    activity{last: map[uint64]int64{}, accepted: map[uint64]acceptance{}, election: int64(c.ElectionTicks)},
 		term:        c.HardState.GetTerm(),
 		vote:        c.HardState.GetVote(),
 		commit:      hard.GetCommit(),

@@ -79,10 +79,14 @@ func (n *Node) reportFailed() {
 	n.failed = n.failed[1:]
 }
 
+// silentElections is how many election timeouts the receiver of a snapshot may be silent while another member waits for one.
+// A transfer cannot be resumed, so a shorter limit would let brief stalls of the network end each transfer.
+const silentElections = 10
+
 // Unpin stops keeping the log for a snapshot if its receiver has caught up to its index, needs
 // another snapshot or is not active, or if this member does not lead any more. During the transfer the
-// receiver need not be active, unless another member waits for a snapshot. The waiting member does not wait for the
-// receiver's install either, because that may hang with its disk.
+// receiver may be silent: for silentElections if another member waits for a snapshot, and otherwise without a limit.
+// The waiting member does not wait for the receiver's install, because that may hang with its disk.
 func (n *Node) Unpin() {
 	if n.sending == 0 {
 		return
@@ -90,7 +94,7 @@ func (n *Node) Unpin() {
 	for _, p := range n.Progress() {
 		keepsTurn := p.Active || p.receiving
 		if n.log.wanted {
-			keepsTurn = p.Active && p.receiving
+			keepsTurn = p.receiving && n.activity.within(p.ID, silentElections)
 		}
 		if p.ID == n.sending && keepsTurn && p.Match < n.log.pin && !p.lost {
 			return

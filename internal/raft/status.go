@@ -116,7 +116,7 @@ func (n *Node) Progress() []Progress {
 type activity struct {
 	now      int64 // ticks so far
 	last     map[uint64]int64
-	patience int64 // ticks without a message after which a member is not active
+	election int64 // ticks of an election timeout
 
 	accepted    map[uint64]acceptance // the last one of each member
 	acceptances uint64                // their number so far
@@ -141,8 +141,11 @@ func (a *activity) better(x, y uint64) bool {
 	return cmp.Or(cmp.Compare(a.last[y], a.last[x]), cmp.Compare(a.accepted[x].order, a.accepted[y].order)) < 0
 }
 
-// recent reports whether a message from the member arrived within the last a.patience ticks.
-func (a *activity) recent(id uint64) bool {
+// recent reports whether the member is active.
+func (a *activity) recent(id uint64) bool { return a.within(id, 2) }
+
+// within reports whether a message from the member arrived within this number of election timeouts.
+func (a *activity) within(id uint64, elections int64) bool {
 	at, ok := a.last[id]
-	return ok && a.now-at <= a.patience
+	return ok && a.now-at <= elections*a.election
 }

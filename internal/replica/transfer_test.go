@@ -13,6 +13,10 @@ import (
 	"etcd.alt/internal/wal"
 )
 
+func withLearner() *raftpb.ConfState {
+	return &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}
+}
+
 // copying is the State of a leader that makes copies.
 type copying struct {
 	idle
@@ -20,7 +24,7 @@ type copying struct {
 }
 
 func (*copying) Checkpoint() (*raftpb.SnapshotMetadata, error) {
-	return &raftpb.SnapshotMetadata{Index: proto.Uint64(6), Term: proto.Uint64(4), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}, nil
+	return &raftpb.SnapshotMetadata{Index: proto.Uint64(6), Term: proto.Uint64(4), ConfState: withLearner()}, nil
 }
 func (s *copying) Discard(index uint64) { s.discarded = append(s.discarded, index) }
 
@@ -40,7 +44,7 @@ func sendingSnapshot(t *testing.T, electionTicks int) (*Core, *copying, func(*ra
 	hard := &raftpb.HardState{Term: proto.Uint64(3), Commit: proto.Uint64(5)}
 	log, err := wal.Create(wal.Options{FS: vfs.NewMem(), Dir: "log", ClusterID: 1, MemberID: 1}, start, hard)
 	require.NoError(t, err)
-	node, err := raft.New(raft.Config{ID: 1, ElectionTicks: electionTicks, HeartbeatTicks: 1, PrevIndex: 5, PrevTerm: 3, HardState: hard, Applied: 5, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}})
+	node, err := raft.New(raft.Config{ID: 1, ElectionTicks: electionTicks, HeartbeatTicks: 1, PrevIndex: 5, PrevTerm: 3, HardState: hard, Applied: 5, ConfState: withLearner()})
 	require.NoError(t, err)
 	require.NoError(t, node.Campaign())
 	state, stages, snapshots := &copying{}, &atOnce{}, 0
@@ -85,6 +89,21 @@ func TestSnapshots_SurviveASilentReceiver(t *testing.T) {
 	require.True(t, core.Status().IsLeader)
 	require.Empty(t, state.discarded)
 	require.NotZero(t, core.c.Node.Pinned())
+}
+
+// The learner waits for a snapshot too.
+func TestSnapshots_OnlyALongSilenceEndsTheTurnOfTheReceiver(t *testing.T) {
+	const election = 20
+	core, state, receive := sendingSnapshot(t, election)
+	receive(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(4), Index: proto.Uint64(5), Reject: new(true)})
+	ticks := 0
+	for ; len(state.discarded) == 0 && ticks < 20*election; ticks++ {
+		receive(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(2)})
+		receive(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: proto.Uint64(4)})
+		core.Tick()
+		require.NoError(t, core.Turn())
+	}
+	require.InDelta(t, 10*election, ticks, 2)
 }
 
 // The transfer of an earlier snapshot to member 2, which is cut off, fails only now. The copy for member 3
