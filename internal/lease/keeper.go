@@ -88,6 +88,7 @@ type tenure struct {
 	id       int64
 	ttl      time.Duration
 	deadline time.Duration // when the lease ends; it decreases only if a renewal ends the delay of unpile
+	delay    time.Duration // the part of deadline that unpile has added
 	logged   time.Duration // the remaining TTL in the log, as far as known
 	keys     int32         // the number of keys, counted when revoking was set
 	revoking bool          // its revocation is pending
@@ -108,8 +109,17 @@ func (t *tenure) interval() time.Duration {
 	return min(max(t.ttl/intervalShare-intervalLag, leastInterval), mostInterval)
 }
 
-// stale returns when the remaining TTL in the log is too high by the interval.
-func (t *tenure) stale() time.Duration { return after(t.deadline-t.logged, t.interval()) }
+// owed returns the deadline without the delay of unpile. Checkpoints count towards it. Otherwise a delayed lease would keep
+// its TTL in the log, and each new leader would start it again.
+func (t *tenure) owed() time.Duration { return t.deadline - t.delay }
+
+// stale returns when the remaining TTL in the log is too high by the interval, or never if it is too small for that.
+func (t *tenure) stale() time.Duration {
+	if t.logged <= t.interval() {
+		return never
+	}
+	return after(t.owed()-t.logged, t.interval())
+}
 
 // next returns when the lease needs attention.
 func (t *tenure) next() time.Duration { return min(t.deadline, t.stale()) }
@@ -282,7 +292,7 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 		k.advance(t)
 	}
 	// Its place in the queue stays; Look corrects it.
-	t.deadline = max(t.deadline, after(now, t.ttl))
+	t.deadline, t.delay = max(t.deadline, after(now, t.ttl)), 0
 	if k.mayBeReplaced(now) { // the lease must not expire while the confirmation waits for a busy member
 		return 0, LeadershipUnconfirmed, 0
 	}
@@ -362,7 +372,7 @@ func (k *Keeper) Reset(now time.Duration) (leases []Lease) {
 	k.extended = after(now, k.pace.Extension)
 	for _, t := range k.queue {
 		if t.short && !t.revoking && now < t.deadline {
-			t.deadline = max(t.deadline, after(k.extended, t.ttl))
+			t.deadline, t.delay = max(t.deadline, after(k.extended, t.ttl)), 0
 			leases = append(leases, Lease{ID: t.id, TTL: int64(t.ttl / time.Second)})
 		}
 	}
@@ -457,7 +467,7 @@ func (k *Keeper) mayWrite(t *tenure, now time.Duration) bool {
 // ends the lease too early. The logged TTL is then too high by the difference, and the next
 // checkpoint comes earlier.
 func (t *tenure) write(to []Lease, now time.Duration) []Lease {
-	left := int64(after(t.deadline-now, time.Second-1) / time.Second)
+	left := max(1, int64(after(t.owed()-now, time.Second-1)/time.Second)) // 0 would mean the full TTL
 	t.logged = seconds(left)
 	t.at = t.next()
 	return append(to, Lease{ID: t.id, TTL: int64(t.ttl / time.Second), Remaining: left})

@@ -173,6 +173,37 @@ func TestExpiry_IsSpreadAfterATakeover(t *testing.T) {
 	require.Equal(t, 10_000, total)
 }
 
+// With frequent elections, the last leases of the spread would otherwise never end.
+func TestCheckpoints_IgnoreTheDelayOfASpreadLease(t *testing.T) {
+	const last, ttl, look = 60 * spread, 10, 100 * time.Millisecond
+	var all []Lease
+	for id := range int64(last) {
+		all = append(all, Lease{id + 1, ttl, 0})
+	}
+	k, logged := promoted(Pace{Revokes: last, Checkpoints: 10 * last}, all...), int64(ttl)
+	for now := look; now < 3*ttl*time.Second; now += look {
+		for due := (Due{More: true}); due.More; {
+			due = k.Look(now, noKeys)
+			for _, c := range due.Checkpoint {
+				if c.ID == last {
+					require.Less(t, c.Left(), logged, "each checkpoint lowers the TTL")
+					logged = c.Left()
+				}
+			}
+		}
+		require.GreaterOrEqual(t, seconds(logged), seconds(ttl)-now, "a new leader does not end it too early")
+	}
+	require.EqualValues(t, 1, logged)
+	left, _ := k.Left(last, 3*ttl*time.Second)
+	require.Positive(t, left)
+
+	k.ConfirmLeader(3 * ttl * time.Second)
+	_, outcome, mark := k.Renew(last, 3*ttl*time.Second)
+	require.Equal(t, NeedsCheckpoint, outcome)
+	k.CheckpointApplied(last, mark, 3*ttl*time.Second)
+	require.Contains(t, k.Look(3*ttl*time.Second+2*time.Second, noKeys).Checkpoint, Lease{last, ttl, ttl - 2}, "the renewal has ended the delay")
+}
+
 // Remaining TTLs are checkpointed regularly: a new leader is wrong by at most a tenth of the
 // TTL, or two seconds.
 func TestCheckpoints_BoundTheErrorOfANewLeader(t *testing.T) {

@@ -14,7 +14,9 @@ type queue []*tenure
 func (q queue) unpile() {
 	slices.SortFunc(q, func(a, b *tenure) int { return cmp.Or(cmp.Compare(a.deadline, b.deadline), cmp.Compare(a.id, b.id)) })
 	for i := spread; i < len(q); i++ {
-		q[i].deadline = max(q[i].deadline, q[i-spread].deadline+time.Second)
+		t := q[i]
+		t.delay = max(0, after(q[i-spread].deadline, time.Second)-t.deadline)
+		t.deadline += t.delay
 	}
 }
 
