@@ -42,3 +42,39 @@ func TestWeb_UploadsShareHalfOfTheConnectionWindow(t *testing.T) {
 	require.Equal(t, limits.ConnWindow/4, lent(9, "/"), "an ended request returns its share")
 	require.Zero(t, lent(11, "/duplex"))
 }
+
+func TestWeb_SendsContinueAtTheFirstReadOfTheBody(t *testing.T) {
+	p := rawDial(t, localDoor(t, func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/refused":
+			w.WriteHeader(http.StatusForbidden)
+			return
+		case "/stream":
+			http.NewResponseController(w).Flush()
+		}
+		io.Copy(io.Discard, r.Body)
+	}))
+	for i, c := range []struct {
+		path string
+		want []string
+	}{{"/", []string{"100", "200"}}, {"/refused", []string{"403"}}, {"/stream", []string{"200"}}} {
+		id := uint32(2*i + 1)
+		p.hb.Reset()
+		for _, f := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", c.path}, {":authority", "x"}, {"expect", "100-Continue"}} {
+			p.he.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]})
+		}
+		p.fr.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: p.hb.Bytes(), EndHeaders: true})
+		p.push()
+		var statuses []string
+		p.until("the end of the response", func(e event) bool {
+			if e.id == id && e.typ == http2.FrameHeaders {
+				if statuses = append(statuses, e.fields[":status"]); len(statuses) == 1 {
+					p.data(id, []byte("body"), true)
+					p.push()
+				}
+			}
+			return e.id == id && e.end
+		})
+		require.Equal(t, c.want, statuses, c.path)
+	}
+}

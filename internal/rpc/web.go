@@ -282,10 +282,10 @@ func Accepting(r *http.Request) context.Context {
 
 // request creates the http.Request of a call.
 func (w *webServer) request(call *Call, u *url.URL) *http.Request {
-	c, h := call.conn, call.h
+	c, h, body := call.conn, call.h, &webBody{call: call}
 	r := &http.Request{
 		Method: h.method, URL: u, Proto: "HTTP/2.0", ProtoMajor: 2, Header: http.Header{}, Host: h.authority,
-		RequestURI: h.path, RemoteAddr: c.nc.RemoteAddr().String(), TLS: c.tls, ContentLength: h.contentLength, Body: &webBody{call: call},
+		RequestURI: h.path, RemoteAddr: c.nc.RemoteAddr().String(), TLS: c.tls, ContentLength: h.contentLength, Body: body,
 	}
 	var cookies []string
 	for _, f := range h.fields {
@@ -294,6 +294,8 @@ func (w *webServer) request(call *Call, u *url.URL) *http.Request {
 			cookies = append(cookies, f.Value)
 		case f.Name == "host" && r.Host == "":
 			r.Host = f.Value
+		case f.Name == "expect" && strings.EqualFold(f.Value, "100-continue"):
+			body.expectsContinue = true
 		default:
 			r.Header.Add(f.Name, f.Value)
 		}
@@ -363,13 +365,20 @@ func (call *Call) keepBodyLocked(data []byte) {
 }
 
 // webBody is a request body. Reading it opens the windows again.
-type webBody struct{ call *Call }
+type webBody struct {
+	call            *Call
+	expectsContinue bool // the client may send nothing until it gets the status 100
+}
 
 func (b *webBody) Read(p []byte) (int, error) {
 	call := b.call
 	c := call.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if b.expectsContinue {
+		b.expectsContinue = false
+		call.continueLocked()
+	}
 	for len(call.inbox) == 0 && call.inboxEnd == nil && !call.answered && !call.closed {
 		call.recvable.Wait()
 	}
@@ -388,6 +397,14 @@ func (b *webBody) Read(p []byte) (int, error) {
 }
 
 func (b *webBody) Close() error { return nil }
+
+// continueLocked sends the status 100, unless the request has ended or the response has begun.
+func (call *Call) continueLocked() {
+	if call.inboxEnd == nil && !call.headersSent && !call.answered && !call.closed {
+		call.conn.headersLocked(call.id, appendIndexedField(nil, staticStatus, "100"), false)
+		call.conn.flushLocked()
+	}
+}
 
 // webWriter is the http.ResponseWriter of an HTTP/2 request. It supports http.Flusher, but no
 // trailers, hijacking or informational responses.
