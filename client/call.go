@@ -187,8 +187,9 @@ func (c *Client) invoke(ctx context.Context, conn *grpc.ClientConn, token string
 
 // exchange sends a request and waits for its response. It returns the error of gRPC.
 func (c *Client) exchange(ctx context.Context, conn *grpc.ClientConn, m method, req, res proto.Message) error {
+	queued := ctx.Err() == nil
 	err := conn.Invoke(ctx, m.path, req, res)
-	if err != nil && ctx.Err() != nil {
+	if err != nil && queued && ctx.Err() != nil {
 		c.backlog.Abandon(proto.Size(req))
 	}
 	return err

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"etcd.alt/internal/socket"
 )
 
 const (
@@ -16,7 +18,7 @@ const (
 	maxAbandoned = 32 << 20
 	// callOverhead stands for the headers and the stream of a call, with a margin.
 	callOverhead = 16 << 10
-	// leastBlocked is how long a write may block in any case. Many calls may end at once during a short pause of a member.
+	// leastBlocked is how long a socket may show no progress in any case. Many calls may end at once during a short pause of a member.
 	leastBlocked = time.Second
 )
 
@@ -34,8 +36,9 @@ type Backlog struct {
 // blockedWrite is the write that was in progress when the last call ended.
 type blockedWrite struct {
 	number    uint64    // of backlogConn.steps
-	since     time.Time // when the first call ended during it
-	abandoned int       // bytes of all such calls
+	abandoned int       // bytes of the calls that have ended during it
+	since     time.Time // when the first one ended, or when the socket last showed progress
+	unacked   int       // the output in the socket at that time
 }
 
 // Wrap returns credentials that add each connection to b.
@@ -43,7 +46,7 @@ func (b *Backlog) Wrap(c credentials.TransportCredentials) credentials.Transport
 	return backlogCredentials{c, b}
 }
 
-// Abandon is called when the context of a call has ended before its answer. size is the size of its request in bytes. The
+// Abandon is called when the context of a call has ended between its start and its answer. size is the size of its request in bytes. The
 // call counts for each blocked connection.
 func (b *Backlog) Abandon(size int) {
 	b.mu.Lock()
@@ -54,14 +57,19 @@ func (b *Backlog) Abandon(size int) {
 			continue
 		}
 		if number != w.number {
-			w = blockedWrite{number: number, since: time.Now()}
+			w = blockedWrite{number: number, since: time.Now(), unacked: socket.Unacknowledged(c.Conn)}
 		}
 		w.abandoned = min(w.abandoned+size+callOverhead, maxAbandoned)
-		b.conns[c] = w
 		if w.abandoned == maxAbandoned && time.Since(w.since) >= leastBlocked {
-			c.ended.Store(true)
-			_ = c.Conn.Close() // gRPC gets an error from its write, and then calls c.Close
+			// Linux wakes a writer only when a third of the socket's buffer is free, which takes seconds on a slow link.
+			if unacked := socket.Unacknowledged(c.Conn); unacked != w.unacked {
+				w.since, w.unacked = time.Now(), unacked
+			} else {
+				c.ended.Store(true)
+				_ = c.Conn.Close() // gRPC gets an error from its write, and then calls c.Close
+			}
 		}
+		b.conns[c] = w
 	}
 }
 

@@ -29,7 +29,8 @@ type invoker func(ctx context.Context, path string, request raw) (raw, error)
 
 // invokeOnce is the invoker for calls that must not be repeated.
 func (p *Proxy) invokeOnce(ctx context.Context, path string, request raw) (answer raw, err error) {
-	if err = p.conn.Invoke(ctx, path, request, &answer); err != nil && ctx.Err() != nil {
+	queued := ctx.Err() == nil
+	if err = p.conn.Invoke(ctx, path, request, &answer); err != nil && queued && ctx.Err() != nil {
 		p.backlog.Abandon(len(request))
 	}
 	return answer, err

@@ -343,6 +343,18 @@ func (c *Conn) dieLocked(err error) {
 	rawClose(c.nc)
 }
 
+// plainConn returns the connection below TLS and other wrappers.
+func (c *Conn) plainConn() net.Conn {
+	nc := c.nc
+	if t, ok := nc.(*tls.Conn); ok {
+		nc = t.NetConn()
+	}
+	if r, ok := nc.(*rewound); ok {
+		nc = r.Conn
+	}
+	return nc
+}
+
 // cut ends the connection from another goroutine.
 func (c *Conn) cut(err error) {
 	c.mu.Lock()
@@ -401,7 +413,7 @@ func (c *Conn) linger(drained bool) {
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return
 		case now.Before(deadline): // a kick has changed the deadline
-		case drained && now.Sub(began) < c.s.limits.WriteStall && c.undelivered():
+		case drained && now.Sub(began) < c.s.limits.WriteStall && socket.Unacknowledged(c.plainConn()) > 0:
 			deadline = now.Add(lingerTime)
 		default:
 			return

@@ -2,21 +2,11 @@
 
 package rpc
 
-import (
-	"crypto/tls"
-	"syscall"
-)
+import "syscall"
 
 // rawConn returns the socket below the connection, or nil if it is not accessible.
 func (c *Conn) rawConn() syscall.RawConn {
-	nc := c.nc
-	if t, ok := nc.(*tls.Conn); ok {
-		nc = t.NetConn()
-	}
-	if r, ok := nc.(*rewound); ok {
-		nc = r.Conn
-	}
-	sc, ok := nc.(syscall.Conn)
+	sc, ok := c.plainConn().(syscall.Conn)
 	if !ok {
 		return nil
 	}
