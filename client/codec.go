@@ -7,8 +7,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// codec is gRPC's codec for protobuf, but encodes each request into a buffer of its size. gRPC's pool takes 1 MiB for any
-// request above 32 KiB, so a thousand waiting puts would need a gigabyte.
+// mostPooled is the largest request for which gRPC's pool has buffers of a fitting size. It takes 1 MiB for any larger
+// one, so a thousand waiting puts would need a gigabyte.
+const mostPooled = 32 << 10
+
+// codec is gRPC's codec for protobuf, but encodes a request above mostPooled into a buffer of its size.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{encoding.GetCodecV2(protocodec.Name)} }
@@ -16,7 +19,7 @@ func newCodec() codec { return codec{encoding.GetCodecV2(protocodec.Name)} }
 // Marshal implements encoding.CodecV2.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	m, ok := v.(proto.Message)
-	if !ok {
+	if !ok || proto.Size(m) <= mostPooled {
 		return c.CodecV2.Marshal(v)
 	}
 	b, err := proto.Marshal(m)

@@ -62,7 +62,8 @@ type Config struct {
 	// Token is sent with each call, instead of a login.
 	Token string
 
-	// DialOptions are further options for grpc-go.
+	// DialOptions are further options for grpc-go. The client has a codec of its own: to replace it, pass
+	// grpc.ForceCodecV2, not only grpc.CallContentSubtype.
 	DialOptions []grpc.DialOption
 	// Logger receives a warning for each retry of a call, and a debug entry for each attempt. It also receives a warning if watches or
 	// keep-alives have waited DialTimeout for a connection. The default is no log.
