@@ -25,6 +25,8 @@ const (
 	leasedFor = 10 * time.Second
 	// contested is how long a key stays uncached after this client has lost its leasing key or failed to create it.
 	contested = 2 * time.Second
+	// deniedPause is the pause after an attempt without permission to watch the leasing keys. Each attempt writes to the raft log twice.
+	deniedPause = time.Minute
 	// revokeValue is what a writer puts into a leasing key to have its owner delete it.
 	revokeValue = "REVOKE"
 )
@@ -51,7 +53,7 @@ const (
 // The cache answers single-key reads at the current revision, if the key exists and is not attached to a lease.
 // Such an answer has the Header of the response from which the value was cached. All other calls go to the cluster.
 // With an empty prefix nothing is cached, because leasing keys would be indistinguishable from other keys. Users
-// need read and write permission for the leasing keys, too.
+// need permission to read the whole prefix, and to write their leasing keys.
 func (c *Client) Leasing(prefix string) (cached *Client, release func()) {
 	return c.leasing(prefix, leasingTTL)
 }
@@ -120,6 +122,9 @@ func (l *leasing) routineHold() {
 		if err != nil && l.ctx.Err() == nil && err.Error() != said {
 			said = err.Error()
 			l.c.logger.Warn("no lease for cached keys; retrying", zap.Error(err))
+		}
+		if errors.Is(err, errs.PermissionDenied) {
+			pause = deniedPause
 		}
 		select {
 		case <-time.After(pause):

@@ -90,6 +90,46 @@ func TestLeasing_LogsALastingErrorOnce(t *testing.T) {
 	})
 }
 
+// Each attempt grants and revokes a lease.
+func TestLeasing_PausesWithoutPermissionForItsPrefix(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startNear(t, func(c *received) error {
+			if c.method != methodWatch.path {
+				return grantsKeys(c)
+			}
+			c.request(&etcdserverpb.WatchRequest{})
+			reason := status.Error(errs.Status(errs.PermissionDenied)).Error()
+			must(c.stream.SendMsg(&etcdserverpb.WatchResponse{Header: header(10), WatchId: -1, Created: true, Canceled: true, CancelReason: reason}))
+			<-c.ctx.Done()
+			return c.ctx.Err()
+		})
+		_, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
+		defer release()
+		time.Sleep(deniedPause * 5 / 2)
+		require.Equal(t, 3, f.count(methodLeaseGrant))
+	})
+}
+
+// The second attempt has one condition, which includes leasing keys that the user may not read.
+func TestLeasing_ReportsTheLimitThatATransactionExceeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startNear(t, func(c *received) error {
+			switch {
+			case c.method != methodTxn.path:
+				return grantsKeys(c)
+			case c.nth == 1:
+				return status.Error(errs.Status(errs.RequestTooLarge))
+			}
+			return status.Error(errs.Status(errs.PermissionDenied))
+		})
+		c, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
+		defer release()
+		_, err := c.Txn().Then(OpPut("a", "v"), OpPut("c", "v")).Commit(t.Context())
+		require.ErrorIs(t, err, errs.RequestTooLarge)
+		require.Equal(t, 2, f.count(methodTxn))
+	})
+}
+
 // A writer blocks until the owner deletes the leasing key, so the owner must retry a deletion that the member refuses.
 func TestLeasing_RetriesARefusedDeletion(t *testing.T) {
 	for name, c := range map[string]struct{ refusals, least, most int }{

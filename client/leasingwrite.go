@@ -66,6 +66,7 @@ func (l *leasing) txn(ctx context.Context, c *Client, req *etcdserverpb.TxnReque
 // another client does, write makes it give up the key and tries again.
 func (l *leasing) write(ctx context.Context, c *Client, op *etcdserverpb.RequestOp) (*ResponseHeader, *etcdserverpb.ResponseOp, error) {
 	spans := merged(written([]*etcdserverpb.RequestOp{op}, nil), maxOps-countOps(op.GetRequestTxn()))
+	var exceeded error // the limit for which the spans were merged into one
 	for {
 		own := l.beginWrite(spans)
 		txn := &etcdserverpb.TxnRequest{Success: []*etcdserverpb.RequestOp{op}}
@@ -83,8 +84,10 @@ func (l *leasing) write(ctx context.Context, c *Client, op *etcdserverpb.Request
 		l.endWrite(own, err == nil && res.Succeeded)
 		switch {
 		case len(spans) > 1 && (errors.Is(err, errs.TooManyOps) || errors.Is(err, errs.RequestTooLarge)):
-			spans = merged(spans, 1) // the conditions may have exceeded the limit
+			spans, exceeded = merged(spans, 1), err // the conditions may have exceeded the limit
 			continue
+		case exceeded != nil && errors.Is(err, errs.PermissionDenied): // for the leasing keys between the spans
+			return nil, nil, exceeded
 		case err != nil:
 			return nil, nil, err
 		case !res.Succeeded:
