@@ -204,6 +204,17 @@ func TestCheckpoints_IgnoreTheDelayOfASpreadLease(t *testing.T) {
 	require.Contains(t, k.Look(3*ttl*time.Second+2*time.Second, noKeys).Checkpoint, Lease{last, ttl, ttl - 2}, "the renewal has ended the delay")
 }
 
+// A remaining TTL of 0 would stand for the full one.
+func TestCheckpoints_LeaveASecondToAnOverdueLease(t *testing.T) {
+	var all []Lease
+	for id := range int64(piledUp) {
+		all = append(all, Lease{id + 1, 10, 0})
+	}
+	due := promoted(Pace{Revokes: piledUp}, all...).Look(10*time.Second, noKeys)
+	require.Len(t, due.Revoke, spread)
+	require.Contains(t, due.Checkpoint, Lease{piledUp, 10, 1})
+}
+
 // Remaining TTLs are checkpointed regularly: a new leader is wrong by at most a tenth of the
 // TTL, or two seconds.
 func TestCheckpoints_BoundTheErrorOfANewLeader(t *testing.T) {
