@@ -129,9 +129,9 @@ func seconds(s int64) time.Duration {
 	return time.Duration(min(s, int64(never/time.Second))) * time.Second
 }
 
-// after returns t + d, or never if a Duration cannot represent it.
+// after returns t + d, or never if a Duration cannot represent it. t may be negative.
 func after(t, d time.Duration) time.Duration {
-	if d > never-t {
+	if t > 0 && d > never-t {
 		return never
 	}
 	return t + d
@@ -288,7 +288,7 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 		return 0, Ended, 0
 	}
 	if latest := after(max(now, k.extended), t.ttl); t.deadline > latest { // unpile has delayed it
-		t.deadline = latest
+		t.deadline, t.delay = latest, 0
 		k.advance(t)
 	}
 	// Its place in the queue stays; Look corrects it.

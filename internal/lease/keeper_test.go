@@ -210,9 +210,16 @@ func TestCheckpoints_LeaveASecondToAnOverdueLease(t *testing.T) {
 	for id := range int64(piledUp) {
 		all = append(all, Lease{id + 1, 10, 0})
 	}
-	due := promoted(Pace{Revokes: piledUp}, all...).Look(10*time.Second, noKeys)
-	require.Len(t, due.Revoke, spread)
-	require.Contains(t, due.Checkpoint, Lease{piledUp, 10, 1})
+	for _, now := range []time.Duration{10 * time.Second, 10*time.Second + 1, 10500 * time.Millisecond} {
+		k := promoted(Pace{Revokes: piledUp}, all...)
+		due := k.Look(now, noKeys)
+		require.Len(t, due.Revoke, spread)
+		require.Contains(t, due.Checkpoint, Lease{piledUp, 10, 1})
+		for _, c := range due.Checkpoint {
+			k.Apply([]Change{{c, Checkpointed}}, now)
+		}
+		require.Zero(t, k.Look(now, noKeys), "one checkpoint is enough")
+	}
 }
 
 // Remaining TTLs are checkpointed regularly: a new leader is wrong by at most a tenth of the
