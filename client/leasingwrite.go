@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -86,8 +87,8 @@ func (l *leasing) write(ctx context.Context, c *Client, op *etcdserverpb.Request
 		case len(spans) > 1 && (errors.Is(err, errs.TooManyOps) || errors.Is(err, errs.RequestTooLarge)):
 			spans, exceeded = merged(spans, 1), err // the conditions may have exceeded the limit
 			continue
-		case exceeded != nil && errors.Is(err, errs.PermissionDenied): // for the leasing keys between the spans
-			return nil, nil, exceeded
+		case exceeded != nil && errors.Is(err, errs.PermissionDenied): // possibly for the leasing keys between the spans
+			return nil, nil, fmt.Errorf("%w; with one condition for all leasing keys: %w", exceeded, err)
 		case err != nil:
 			return nil, nil, err
 		case !res.Succeeded:
