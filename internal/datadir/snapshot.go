@@ -117,7 +117,7 @@ func (a copyArchive) Read(p []byte) (int, error) {
 }
 
 // ArchiveFormat2 is Archive in the format that members of the first released version read. It writes a second copy,
-// which the callback adapt may change. When the archive is closed, that copy is deleted in the background, as by Retire.
+// which the callback adapt may change, and which outlasts Discard. When the archive is closed, that copy is deleted in the background, as by Retire.
 func (d *Data) ArchiveFormat2(index uint64, adapt func(*store.Store) error, failed func(error)) (io.ReadCloser, error) {
 	if d.snapshots.stuck.Load() >= mostStuck {
 		return nil, fmt.Errorf("datadir: %d copies in format 2 have failed to write: check the disk, and restart this member or move the leadership", mostStuck)
