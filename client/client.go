@@ -88,7 +88,7 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 		grpc.WithResolvers(d),
 		grpc.WithDefaultServiceConfig(spread),
 		grpc.WithContextDialer(dial.Dialer{Timeout: c.config.DialTimeout, Silence: c.silence()}.Dial),
-		grpc.WithTransportCredentials(countingCredentials{c.backlog.Wrap(dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure())))}),
+		grpc.WithTransportCredentials(c.backlog.Wrap(countingCredentials{dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure()))})),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.attemptTimeout()}),
 		grpc.WithDefaultCallOptions(
 			grpc.WaitForReady(true),

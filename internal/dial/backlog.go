@@ -14,8 +14,10 @@ import (
 )
 
 const (
-	// maxAbandoned limits the bytes of the calls that end during one blocked write.
+	// maxAbandoned limits the bytes of the calls that end during one blocked write, if the socket shows no progress.
+	// maxTrickling is the limit otherwise.
 	maxAbandoned = 32 << 20
+	maxTrickling = 256 << 20
 	// callOverhead stands for the headers and the stream of a call, with a margin.
 	callOverhead = 16 << 10
 	// leastBlocked is how long a socket may show no progress in any case. Many calls may end at once during a short pause of a member.
@@ -41,7 +43,7 @@ type blockedWrite struct {
 	unacked   int       // the output in the socket at that time
 }
 
-// Wrap returns credentials that add each connection to b.
+// Wrap returns credentials that add each connection to b. They must be the outermost ones, so that they get the socket.
 func (b *Backlog) Wrap(c credentials.TransportCredentials) credentials.TransportCredentials {
 	return backlogCredentials{c, b}
 }
@@ -59,10 +61,10 @@ func (b *Backlog) Abandon(size int) {
 		if number != w.number {
 			w = blockedWrite{number: number, since: time.Now(), unacked: socket.Unacknowledged(c.Conn)}
 		}
-		w.abandoned = min(w.abandoned+size+callOverhead, maxAbandoned)
-		if w.abandoned == maxAbandoned && time.Since(w.since) >= leastBlocked {
+		w.abandoned = min(w.abandoned+size+callOverhead, maxTrickling)
+		if w.abandoned >= maxAbandoned && time.Since(w.since) >= leastBlocked {
 			// Linux wakes a writer only when a third of the socket's buffer is free, which takes seconds on a slow link.
-			if unacked := socket.Unacknowledged(c.Conn); unacked != w.unacked {
+			if unacked := socket.Unacknowledged(c.Conn); unacked != w.unacked && w.abandoned < maxTrickling {
 				w.since, w.unacked = time.Now(), unacked
 			} else {
 				c.ended.Store(true)

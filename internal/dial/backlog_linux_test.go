@@ -30,18 +30,21 @@ func TestBacklog_SeesProgressWithinAWrite(t *testing.T) {
 	go conn.Write(make([]byte, 64<<20)) // ends when conn is closed
 	require.Eventually(t, func() bool { return socket.Unacknowledged(near) > 0 }, time.Minute, time.Millisecond)
 	c := conn.(*backlogConn)
-	secondLater := func() {
+	// trickle lets the socket show progress, and then ends a call as if a second had passed.
+	trickle := func(size int) {
 		w := b.conns[c]
+		for socket.Unacknowledged(near) == w.unacked {
+			_, err = io.CopyN(io.Discard, far, 4<<10)
+			require.NoError(t, err)
+		}
 		w.since = w.since.Add(-leastBlocked)
 		b.conns[c] = w
-		b.Abandon(0)
+		b.Abandon(size)
 	}
 
 	b.Abandon(maxAbandoned)
-	for before := b.conns[c].unacked; socket.Unacknowledged(near) == before; {
-		_, err = io.CopyN(io.Discard, far, 4<<10)
-		require.NoError(t, err)
-	}
-	secondLater()
+	trickle(0)
 	require.False(t, c.ended.Load())
+	trickle(maxTrickling)
+	require.True(t, c.ended.Load())
 }
