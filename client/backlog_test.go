@@ -26,6 +26,7 @@ func TestCall_EndsAConnectionThatKeepsManyRequests(t *testing.T) {
 			_, err := c.Put(t.Context(), "k", value)
 			waiting <- err
 		}()
+		synctest.Wait() // if gRPC had not begun to send this call, it would report only "transport is closing"
 		for range 32 {
 			require.Empty(t, waiting)
 			_, err := c.Put(within(t, 100*time.Millisecond), "k", value)
