@@ -187,12 +187,7 @@ func (c *Client) invoke(ctx context.Context, conn *grpc.ClientConn, token string
 
 // exchange sends a request and waits for its response. It returns the error of gRPC.
 func (c *Client) exchange(ctx context.Context, conn *grpc.ClientConn, m method, req, res proto.Message) error {
-	queued := ctx.Err() == nil
-	err := conn.Invoke(ctx, m.path, req, res)
-	if err != nil && queued && ctx.Err() != nil {
-		c.backlog.Abandon(proto.Size(req))
-	}
-	return err
+	return c.backlog.Run(ctx, func() error { return conn.Invoke(ctx, m.path, req, res) }, func() int { return proto.Size(req) })
 }
 
 // repeat runs attempts, each with the current token, until one succeeds, one has a permanent

@@ -105,7 +105,7 @@ func TestLeasing_PausesWithoutPermissionForItsPrefix(t *testing.T) {
 		})
 		_, release := connectTo(t, Config{Endpoints: []string{f.address}}).LeasingFor("leases/", 60)
 		defer release()
-		time.Sleep(deniedPause * 5 / 2)
+		synctest.Sleep(deniedPause * 5 / 2)
 		require.Equal(t, 3, f.count(methodLeaseGrant))
 	})
 }

@@ -48,9 +48,19 @@ func (b *Backlog) Wrap(c credentials.TransportCredentials) credentials.Transport
 	return backlogCredentials{c, b}
 }
 
-// Abandon is called when the context of a call has ended between its start and its answer. size is the size of its request in bytes. The
-// call counts for each blocked connection.
-func (b *Backlog) Abandon(size int) {
+// Run calls invoke, which makes a unary call with ctx, and returns its error. If ctx ends meanwhile, the call counts for each
+// blocked connection. size returns the bytes of its request.
+func (b *Backlog) Run(ctx context.Context, invoke func() error, size func() int) error {
+	queued := ctx.Err() == nil
+	err := invoke()
+	if err != nil && queued && ctx.Err() != nil {
+		b.abandon(size())
+	}
+	return err
+}
+
+// abandon counts a request of size bytes for each blocked connection, and closes those that exceed a limit.
+func (b *Backlog) abandon(size int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for c, w := range b.conns {
@@ -111,7 +121,7 @@ type backlogConn struct {
 	net.Conn
 	backlog *Backlog
 	steps   atomic.Uint64 // counts the beginnings and the ends of writes, so it is odd during one
-	ended   atomic.Bool   // by Abandon
+	ended   atomic.Bool   // by abandon
 }
 
 // Read implements net.Conn.
@@ -124,7 +134,7 @@ func (c *backlogConn) Write(b []byte) (int, error) {
 	return c.explain(c.Conn.Write(b))
 }
 
-// explain returns its arguments, but errBacklog for an error that Abandon has caused.
+// explain returns its arguments, but errBacklog for an error that abandon has caused.
 func (c *backlogConn) explain(n int, err error) (int, error) {
 	if err != nil && c.ended.Load() {
 		return n, errBacklog

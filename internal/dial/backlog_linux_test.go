@@ -39,10 +39,10 @@ func TestBacklog_SeesProgressWithinAWrite(t *testing.T) {
 		}
 		w.since = w.since.Add(-leastBlocked)
 		b.conns[c] = w
-		b.Abandon(size)
+		b.abandon(size)
 	}
 
-	b.Abandon(maxAbandoned)
+	b.abandon(maxAbandoned)
 	trickle(0)
 	require.False(t, c.ended.Load())
 	trickle(maxTrickling)

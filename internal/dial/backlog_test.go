@@ -1,6 +1,7 @@
 package dial
 
 import (
+	"context"
 	"io"
 	"net"
 	"testing"
@@ -39,20 +40,34 @@ func TestBacklog_ClosesOnlyAConnectionWithoutProgress(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, <-idle)
 
-		b.Abandon(maxAbandoned)
+		b.abandon(maxAbandoned)
 		synctest.Sleep(leastBlocked)
 		require.Empty(t, hanging, "a short pause closes nothing")
 		_, err = slowMember.Read(make([]byte, 1))
 		require.NoError(t, err)
 		synctest.Wait()
-		b.Abandon(0)
+		b.abandon(0)
 		require.ErrorIs(t, <-hanging, errBacklog)
 
 		synctest.Sleep(10 * leastBlocked)
-		b.Abandon(0)
+		b.abandon(0)
 		synctest.Wait()
 		require.Empty(t, slow, "few calls have ended during its second write")
 		require.NoError(t, idleMember.SetDeadline(time.Time{}), "the connection is open")
 	})
 	require.Empty(t, b.conns)
+}
+
+func TestBacklog_CountsOnlyACallThatEndsWhileItRuns(t *testing.T) {
+	var b Backlog
+	counted := 0
+	size := func() int { counted++; return 0 }
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	require.ErrorIs(t, b.Run(ctx, func() error { return io.EOF }, size), io.EOF)
+	require.Zero(t, counted, "the call has got an answer")
+	for range 2 { // the second call has ended before its start
+		require.ErrorIs(t, b.Run(ctx, func() error { cancel(); return ctx.Err() }, size), context.Canceled)
+		require.Equal(t, 1, counted)
+	}
 }

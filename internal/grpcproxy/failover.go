@@ -29,10 +29,7 @@ type invoker func(ctx context.Context, path string, request raw) (raw, error)
 
 // invokeOnce is the invoker for calls that must not be repeated.
 func (p *Proxy) invokeOnce(ctx context.Context, path string, request raw) (answer raw, err error) {
-	queued := ctx.Err() == nil
-	if err = p.conn.Invoke(ctx, path, request, &answer); err != nil && queued && ctx.Err() != nil {
-		p.backlog.Abandon(len(request))
-	}
+	err = p.backlog.Run(ctx, func() error { return p.conn.Invoke(ctx, path, request, &answer) }, func() int { return len(request) })
 	return answer, err
 }
 
