@@ -153,6 +153,7 @@ func TestExpiry_IsSpreadAfterATakeover(t *testing.T) {
 	for id := range int64(10_000) {
 		all = append(all, Lease{id + 1, 10 + id%3, 0})
 	}
+	all[0].TTL = 50 // it ends long after the others, and needs no delay
 	k := promoted(Pace{Revokes: 1 << 20, Looks: 1 << 20}, all...)
 	total := 0
 	for now := time.Duration(0); k.Len() > 0; now += time.Second {
