@@ -115,7 +115,29 @@ var (
 	errDrained = errors.New("rpc: connection drained")
 	errNoWeb   = errors.New("HTTP/1.1 is not served on this URL")
 	errNoHTTP  = errors.New("the first bytes are not HTTP")
+	errPreface = errors.New("the first bytes are not the preface of HTTP/2")
 )
+
+// unresponsive is the reason why the server closes the connection of a client that does not read or answer.
+// It is reported to Options.Refused.
+type unresponsive string
+
+func (e unresponsive) Error() string { return string(e) }
+
+// stalled returns an unresponsive error if err is the timeout of a writer from socket.Patient. Otherwise it returns err.
+func (s *Server) stalled(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return unresponsive("the client has read nothing for " + s.limits.WriteStall.String())
+	}
+	return err
+}
+
+// reportUnresponsive passes err to Options.Refused if it is an unresponsive error.
+func (s *Server) reportUnresponsive(remote net.Addr, err error) {
+	if errors.As(err, new(unresponsive)) {
+		s.refused(remote, "", err)
+	}
+}
 
 // rawClose closes a connection without TLS's close notification, which may block.
 func rawClose(nc net.Conn) {
@@ -385,7 +407,9 @@ func (c *Conn) finish(err error) {
 		c.loseLocked(call)
 	}
 	c.stopTimerLocked()
+	cause := c.mu.err
 	c.mu.Unlock()
+	c.s.reportUnresponsive(c.RemoteAddr(), cause)
 }
 
 const (

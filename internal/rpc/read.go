@@ -40,8 +40,8 @@ func (c *Conn) readFrames() error {
 		return err
 	}
 	if string(preface[:]) != http2.ClientPreface {
-		c.goAway(http2.ErrCodeProtocol, "")
-		return http2.ConnectionError(http2.ErrCodeProtocol)
+		c.reject(http2.ErrCodeProtocol, "", errPreface)
+		return errPreface
 	}
 	for {
 		f, err := c.fr.ReadFrame()
@@ -59,12 +59,11 @@ func (c *Conn) readFrames() error {
 		var ce http2.ConnectionError
 		switch {
 		case errors.As(err, &ce):
-			c.goAway(http2.ErrCode(ce), "")
+			c.reject(http2.ErrCode(ce), "", err)
 		case errors.Is(err, http2.ErrFrameTooLarge):
-			c.goAway(http2.ErrCodeFrameSize, "")
+			c.reject(http2.ErrCodeFrameSize, "", err)
 		case errors.As(err, new(calmDown)):
-			c.goAway(http2.ErrCodeEnhanceYourCalm, err.Error())
-			c.s.refused(c.RemoteAddr(), "", fmt.Errorf("sent GOAWAY with ENHANCE_YOUR_CALM: %w", err))
+			c.reject(http2.ErrCodeEnhanceYourCalm, err.Error(), err)
 		}
 		return err
 	}
@@ -74,6 +73,12 @@ func (c *Conn) readFrames() error {
 type calmDown string
 
 func (e calmDown) Error() string { return string(e) }
+
+// reject ends the connection with a GOAWAY frame, and reports the cause to Options.Refused.
+func (c *Conn) reject(code http2.ErrCode, debug string, cause error) {
+	c.goAway(code, debug)
+	c.s.refused(c.RemoteAddr(), "", fmt.Errorf("sent GOAWAY with %v: %w", code, cause))
+}
 
 // goAway queues a GOAWAY frame with the reason why the connection ends. Conn.finish sends it.
 func (c *Conn) goAway(code http2.ErrCode, debug string) {

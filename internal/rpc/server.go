@@ -76,7 +76,8 @@ type Options struct {
 	Trace func(EndedCall)
 	// Refused, if set, is called for each connection that is closed before it is served: there
 	// are too many, its TLS handshake failed, or it uses no protocol of its listener.
-	// It is also called if a connection is closed for too many PINGs, resets or other frames.
+	// It is also called if the server closes a connection because the client violates HTTP/2, sends too many
+	// PINGs, resets or other frames, reads nothing for Limits.WriteStall, or does not answer a keepalive PING.
 	// serverName is the name that a TLS client has requested. It must not block.
 	Refused listen.Refused
 	// Logger gets a few lines about listeners, never one per request. It may be nil.

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"errors"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -93,7 +92,7 @@ func (c *Conn) keepaliveLocked(now int64) {
 	switch {
 	case c.mu.pingAt != 0:
 		if now >= c.mu.pingAt+int64(l.KeepaliveTimeout) {
-			c.dieLocked(errors.New("rpc: keepalive PING was not answered"))
+			c.dieLocked(unresponsive("the client has not answered a keepalive PING within " + l.KeepaliveTimeout.String()))
 			return
 		}
 		c.wakeAtLocked(c.mu.pingAt + int64(l.KeepaliveTimeout))

@@ -216,6 +216,7 @@ func (c *h1Conn) Write(p []byte) (int, error) {
 	n, err := c.out.Write(p)
 	if err != nil {
 		rawClose(c.Conn)
+		c.s.reportUnresponsive(c.RemoteAddr(), c.s.stalled(err))
 	}
 	return n, err
 }

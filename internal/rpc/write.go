@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"errors"
 	"time"
 
 	"etcd.alt/internal/socket"
@@ -185,7 +184,7 @@ func (c *Conn) routineWrite() {
 		o.writing = false
 		o.sending = o.sending[n:]
 		if err != nil {
-			c.dieLocked(err)
+			c.dieLocked(c.s.stalled(err))
 			return
 		}
 		c.roomNowLocked()
@@ -203,7 +202,7 @@ func (c *Conn) roomNowLocked() {
 // the client sends but does not read, and the connection ends.
 func (c *Conn) controlLocked() bool {
 	if len(c.mu.out.ctl) > c.s.limits.ControlBytes {
-		c.dieLocked(errors.New("rpc: peer does not read its control frames"))
+		c.dieLocked(unresponsive("the client sends control frames, but does not read the answers"))
 	}
 	return !c.mu.dead
 }
