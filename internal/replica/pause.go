@@ -23,6 +23,7 @@ func (r *Core) notePause() {
 	now := r.c.Now()
 	if p := &r.pause; p.steppedAt != 0 && now-p.steppedAt > r.c.LongPause && !r.alone.Load() {
 		p.until = r.now + pauseTicks
+		r.appends.since = now // a running append must not make the disk look slow
 	}
 	r.pause.steppedAt = now
 }
