@@ -20,8 +20,13 @@ type watchdog struct {
 		sync.Mutex
 		timer   *time.Timer // nil after stop
 		movedAt time.Time
+		silent  time.Duration // the time without progress at the next check, unless there is progress before it
 	}
 }
+
+// watchdogStep is the longest time between two checks. Only the planned time between checks counts as a stall, so a pause
+// of the member counts for one step at most.
+const watchdogStep = 5 * time.Second
 
 // newWatchdog starts a watchdog. The caller stops it.
 func newWatchdog(stream guarded, longest time.Duration) *watchdog {
@@ -29,11 +34,11 @@ func newWatchdog(stream guarded, longest time.Duration) *watchdog {
 	w := &watchdog{stream: stream, until: now.Add(longest)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.mu.timer, w.mu.movedAt = time.AfterFunc(stalledListing, w.check), now
+	w.mu.timer, w.mu.movedAt, w.mu.silent = time.AfterFunc(watchdogStep, w.check), now, watchdogStep
 	return w
 }
 
-// check resets the stream, or sets the timer to the end of its remaining time.
+// check resets the stream, or sets the timer for the next check.
 func (w *watchdog) check() {
 	drained := w.stream.SinceDrained()
 	w.mu.Lock()
@@ -41,8 +46,10 @@ func (w *watchdog) check() {
 	if w.mu.timer == nil {
 		return
 	}
-	if left := min(stalledListing-min(drained, time.Since(w.mu.movedAt)), time.Until(w.until)); left > 0 {
-		w.mu.timer.Reset(left)
+	silent := min(w.mu.silent, drained, time.Since(w.mu.movedAt))
+	if next := min(watchdogStep, stalledListing-silent, time.Until(w.until)); next > 0 {
+		w.mu.silent = silent + next
+		w.mu.timer.Reset(next)
 	} else {
 		w.stream.Reset()
 	}

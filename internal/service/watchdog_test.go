@@ -50,3 +50,14 @@ func TestWatchdog_ResetsOnlyAStalledOrOverlongStream(t *testing.T) {
 		})
 	}
 }
+
+func TestWatchdog_CountsAPauseOfTheMemberAsOneStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pause = 3 * stalledListing
+		s := &timedStream{began: time.Now()}
+		w := newWatchdog(s, longestListing)
+		w.mu.timer.Reset(pause) // the timer of a paused process fires late
+		time.Sleep(longestListing)
+		require.Equal(t, pause+stalledListing-watchdogStep, time.Duration(s.resetAt.Load()))
+	})
+}
