@@ -74,3 +74,22 @@ func TestConnections_ThoseThatEndNormallyAreNotReported(t *testing.T) {
 	require.NoError(t, h.Close())
 	require.Empty(t, refused.errors)
 }
+
+func TestKeepalive_WaitsAgainAfterAPauseOfTheServer(t *testing.T) {
+	const timeout = time.Hour
+	h := start(t, func(o *Options) { o.Limits.KeepaliveInterval, o.Limits.KeepaliveTimeout = timeout, timeout })
+	rawDial(t, h).alive(1)
+	c := h.theConn()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.s.now()
+	closedAfter := func(d time.Duration) bool {
+		now += int64(d)
+		c.keepaliveLocked(now)
+		return c.mu.dead
+	}
+	require.False(t, closedAfter(2*timeout), "the PING is sent")
+	require.False(t, closedAfter(timeout+2*lateTimer), "the timer is late")
+	require.False(t, closedAfter(timeout-1))
+	require.True(t, closedAfter(1))
+}

@@ -81,13 +81,19 @@ func (c *Conn) onTimer() {
 	c.flushLocked()
 }
 
+// lateTimer is the delay of a timer above which the process was probably paused.
+const lateTimer = time.Second
+
 // keepaliveLocked sends a PING to a client that has been silent for KeepaliveInterval, and closes
-// the connection if the client stays silent for KeepaliveTimeout after the PING.
+// the connection if the client stays silent for KeepaliveTimeout after the PING. After a pause of the process, that time starts again.
 func (c *Conn) keepaliveLocked(now int64) {
 	l := &c.s.limits
 	heard := c.lastRead.Load()
 	if c.mu.pingAt != 0 && heard > c.mu.pingAt {
 		c.mu.pingAt = 0
+	}
+	if c.mu.pingAt != 0 && now-c.mu.pingAt-int64(l.KeepaliveTimeout) > int64(lateTimer) {
+		c.mu.pingAt = now // the answer may wait in the socket
 	}
 	switch {
 	case c.mu.pingAt != 0:
