@@ -288,7 +288,7 @@ func (k *Keeper) Renew(id int64, now time.Duration) (ttl int64, r Renewal, mark 
 		return 0, Ended, 0
 	}
 	if latest := after(max(now, k.extended), t.ttl); t.deadline > latest { // unpile has delayed it
-		t.deadline, t.delay = latest, 0
+		t.deadline, t.delay, t.slotted = latest, 0, false // its slot may be later than that
 		k.advance(t)
 	}
 	// Its place in the queue stays; Look corrects it.

@@ -596,6 +596,35 @@ func TestRenewal_EndsTheDelayOfASpreadLease(t *testing.T) {
 	}
 }
 
+func TestRenewal_CancelsALateCheckpointOfASpreadLease(t *testing.T) {
+	const last, renewed, end = 20 * spread, 3 * time.Second, 13 * time.Second
+	var all []Lease
+	for id := range int64(last) {
+		all = append(all, Lease{id + 1, 10, 0})
+	}
+	k := promoted(Pace{Extension: time.Second, Revokes: last, Looks: 4 * last, Checkpoints: spread}, all...)
+	look := func(now time.Duration) (revoked []int64) {
+		for due := (Due{More: true}); due.More; {
+			due = k.Look(now, noKeys)
+			revoked = append(revoked, due.Revoke...)
+		}
+		return revoked
+	}
+	look(renewed)
+	k.ConfirmLeader(renewed)
+	var late []int64
+	for id, l := range k.held {
+		if l.slotted && l.at > end {
+			late = append(late, id)
+			_, outcome, _ := k.Renew(id, renewed)
+			require.Equal(t, Renewed, outcome)
+		}
+	}
+	require.NotEmpty(t, late)
+	slices.Sort(late)
+	require.Contains(t, look(end), late[0])
+}
+
 func TestRenewal_KeepsTheExtensionOfAReset(t *testing.T) {
 	k := promoted(Pace{Extension: time.Second}, Lease{1, 10, 5})
 	k.Reset(2 * time.Second)
