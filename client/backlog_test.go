@@ -17,27 +17,38 @@ import (
 
 // gRPC keeps the requests of calls that have timed out until the socket takes them, or the connection ends.
 func TestCall_EndsAConnectionThatKeepsManyRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		address, value := nowhere(), strings.Repeat("v", 1<<20)
-		member.Deaf(t, listenNear(t, address))
-		c := connectTo(t, Config{Endpoints: []string{address}})
-		waiting := make(chan error, 1)
-		go func() {
-			_, err := c.Put(t.Context(), "k", value)
-			waiting <- err
-		}()
-		synctest.Wait() // if gRPC had not begun to send this call, it would report only "transport is closing"
-		for range 32 {
-			require.Empty(t, waiting)
-			_, err := c.Put(within(t, 100*time.Millisecond), "k", value)
-			require.ErrorIs(t, err, context.DeadlineExceeded)
+	value := strings.Repeat("v", 1<<20)
+	put := func(ctx context.Context, c *Client) error { _, err := c.Put(ctx, "k", value); return err }
+	stream := func(ctx context.Context, c *Client) (err error) {
+		for _, err = range c.GetStream(ctx, value) {
 		}
-		synctest.Wait()
-		require.Len(t, waiting, 1)
-		err := <-waiting
-		require.Equal(t, codes.Unavailable, status.Code(err))
-		require.ErrorContains(t, err, "the socket to the member is full")
-	})
+		return err
+	}
+	for name, call := range map[string]func(context.Context, *Client) error{"unary": put, "stream": stream} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				address := nowhere()
+				member.Deaf(t, listenNear(t, address))
+				c := connectTo(t, Config{Endpoints: []string{address}})
+				waiting := make(chan error, 1)
+				go func() { waiting <- put(t.Context(), c) }()
+				synctest.Wait() // if gRPC had not begun to send this call, it would report only "transport is closing"
+				ended, cancel := context.WithCancel(t.Context())
+				cancel()
+				for range 32 {
+					require.ErrorIs(t, call(ended, c), context.Canceled, "this call does not count")
+					synctest.Wait()
+					require.Empty(t, waiting)
+					require.ErrorIs(t, call(within(t, 100*time.Millisecond), c), context.DeadlineExceeded)
+				}
+				synctest.Wait()
+				require.Len(t, waiting, 1)
+				err := <-waiting
+				require.Equal(t, codes.Unavailable, status.Code(err))
+				require.ErrorContains(t, err, "the socket to the member is full")
+			})
+		})
+	}
 }
 
 func TestCall_WaitingRequestsTakeAboutTheirSize(t *testing.T) {

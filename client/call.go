@@ -178,16 +178,11 @@ func callOn[R any, M message[R]](ctx context.Context, c *Client, conn *grpc.Clie
 // invoke makes one attempt of a call.
 func (c *Client) invoke(ctx context.Context, conn *grpc.ClientConn, token string, m method, req, res proto.Message) error {
 	if conn != c.conn { // to a single endpoint
-		return translate(ctx, c.exchange(outgoing(ctx, token), conn, m, req, res))
+		return translate(ctx, conn.Invoke(outgoing(ctx, token), m.path, req, res))
 	}
 	a := c.try(ctx, m)
 	defer a.cancel()
-	return a.end(translate(ctx, c.exchange(outgoing(a.ctx, token), conn, m, req, res)))
-}
-
-// exchange sends a request and waits for its response. It returns the error of gRPC.
-func (c *Client) exchange(ctx context.Context, conn *grpc.ClientConn, m method, req, res proto.Message) error {
-	return c.backlog.Run(ctx, func() error { return conn.Invoke(ctx, m.path, req, res) }, func() int { return proto.Size(req) })
+	return a.end(translate(ctx, conn.Invoke(outgoing(a.ctx, token), m.path, req, res)))
 }
 
 // repeat runs attempts, each with the current token, until one succeeds, one has a permanent

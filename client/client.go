@@ -89,6 +89,8 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 		grpc.WithDefaultServiceConfig(spread),
 		grpc.WithContextDialer(dial.Dialer{Timeout: c.config.DialTimeout, Silence: c.silence()}.Dial),
 		grpc.WithTransportCredentials(c.backlog.Wrap(countingCredentials{dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure()))})),
+		c.backlog.Unary(requestSize),
+		c.backlog.Streams(requestSize),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.attemptTimeout()}),
 		grpc.WithDefaultCallOptions(
 			grpc.WaitForReady(true),

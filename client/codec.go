@@ -28,3 +28,9 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 
 // Name implements encoding.CodecV2. The empty name keeps the content type "application/grpc".
 func (codec) Name() string { return "" }
+
+// requestSize returns the encoded size of a request, or 0 if it is no protobuf message.
+func requestSize(v any) int {
+	m, _ := v.(proto.Message)
+	return proto.Size(m)
+}

@@ -3,12 +3,14 @@ package dial
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
 
 	"etcd.alt/internal/socket"
 )
@@ -29,7 +31,8 @@ var errBacklog = errors.New("the socket to the member is full, and too many call
 
 // Backlog limits the memory of calls that have ended without an answer. While a write to a socket blocks, gRPC keeps their
 // requests in its queue. So callers with short deadlines would fill the memory if a member hangs. Backlog closes such a
-// connection, which frees the queue. The zero value is valid, and it is safe for concurrent use.
+// connection, which frees the queue. A grpc.ClientConn needs the results of Wrap, Unary and Streams. The zero value is valid, and
+// it is safe for concurrent use.
 type Backlog struct {
 	mu    sync.Mutex
 	conns map[*backlogConn]blockedWrite
@@ -48,30 +51,19 @@ func (b *Backlog) Wrap(c credentials.TransportCredentials) credentials.Transport
 	return backlogCredentials{c, b}
 }
 
-// Run calls invoke, which makes a unary call with ctx, and returns its error. If ctx ends meanwhile, the call counts for each
-// blocked connection. size returns the bytes of its request.
-func (b *Backlog) Run(ctx context.Context, invoke func() error, size func() int) error {
-	queued := ctx.Err() == nil
-	err := invoke()
-	if err != nil && queued && ctx.Err() != nil {
-		b.abandon(size())
-	}
-	return err
-}
-
-// abandon counts a request of size bytes for each blocked connection, and closes those that exceed a limit.
-func (b *Backlog) abandon(size int) {
+// abandon counts size bytes for the connection to at, if that is blocked. It closes the connection if it exceeds a limit.
+func (b *Backlog) abandon(at *peer.Peer, size int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for c, w := range b.conns {
 		number := c.steps.Load()
-		if number%2 == 0 {
+		if number%2 == 0 || !c.leadsTo(at) {
 			continue
 		}
 		if number != w.number {
 			w = blockedWrite{number: number, since: time.Now(), unacked: socket.Unacknowledged(c.Conn)}
 		}
-		w.abandoned = min(w.abandoned+size+callOverhead, maxTrickling)
+		w.abandoned = min(w.abandoned+size, maxTrickling)
 		if w.abandoned >= maxAbandoned && time.Since(w.since) >= leastBlocked {
 			// Linux wakes a writer only when a third of the socket's buffer is free, which takes seconds on a slow link.
 			if unacked := socket.Unacknowledged(c.Conn); unacked != w.unacked && w.abandoned < maxTrickling {
@@ -122,6 +114,11 @@ type backlogConn struct {
 	backlog *Backlog
 	steps   atomic.Uint64 // counts the beginnings and the ends of writes, so it is odd during one
 	ended   atomic.Bool   // by abandon
+}
+
+// leadsTo reports whether c has the addresses of at. Addresses of a custom dialer may be nil, or not comparable.
+func (c *backlogConn) leadsTo(at *peer.Peer) bool {
+	return fmt.Sprint(c.LocalAddr(), c.RemoteAddr()) == fmt.Sprint(at.LocalAddr, at.Addr)
 }
 
 // Read implements net.Conn.

@@ -39,10 +39,10 @@ func TestBacklog_SeesProgressWithinAWrite(t *testing.T) {
 		}
 		w.since = w.since.Add(-leastBlocked)
 		b.conns[c] = w
-		b.abandon(size)
+		b.abandon(peerOf(conn), size)
 	}
 
-	b.abandon(maxAbandoned)
+	b.abandon(peerOf(conn), maxAbandoned)
 	trickle(0)
 	require.False(t, c.ended.Load())
 	trickle(maxTrickling)

@@ -1,7 +1,6 @@
 package dial
 
 import (
-	"context"
 	"io"
 	"net"
 	"testing"
@@ -10,7 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/peer"
 )
+
+func peerOf(c net.Conn) *peer.Peer { return &peer.Peer{LocalAddr: c.LocalAddr(), Addr: c.RemoteAddr()} }
 
 // writeTwice opens a connection of b, and writes one byte to it twice. It returns the other end, and a channel for the first error or nil.
 func writeTwice(t *testing.T, b *Backlog) (member net.Conn, result chan error) {
@@ -40,17 +42,18 @@ func TestBacklog_ClosesOnlyAConnectionWithoutProgress(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, <-idle)
 
-		b.abandon(maxAbandoned)
+		pipes := peerOf(idleMember) // all pipes have the same addresses
+		b.abandon(pipes, maxAbandoned)
 		synctest.Sleep(leastBlocked)
 		require.Empty(t, hanging, "a short pause closes nothing")
 		_, err = slowMember.Read(make([]byte, 1))
 		require.NoError(t, err)
 		synctest.Wait()
-		b.abandon(0)
+		b.abandon(pipes, 0)
 		require.ErrorIs(t, <-hanging, errBacklog)
 
 		synctest.Sleep(10 * leastBlocked)
-		b.abandon(0)
+		b.abandon(pipes, 0)
 		synctest.Wait()
 		require.Empty(t, slow, "few calls have ended during its second write")
 		require.NoError(t, idleMember.SetDeadline(time.Time{}), "the connection is open")
@@ -58,16 +61,15 @@ func TestBacklog_ClosesOnlyAConnectionWithoutProgress(t *testing.T) {
 	require.Empty(t, b.conns)
 }
 
-func TestBacklog_CountsOnlyACallThatEndsWhileItRuns(t *testing.T) {
+func TestBacklog_IgnoresCallsOfOtherConnections(t *testing.T) {
 	var b Backlog
-	counted := 0
-	size := func() int { counted++; return 0 }
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	require.ErrorIs(t, b.Run(ctx, func() error { return io.EOF }, size), io.EOF)
-	require.Zero(t, counted, "the call has got an answer")
-	for range 2 { // the second call has ended before its start
-		require.ErrorIs(t, b.Run(ctx, func() error { cancel(); return ctx.Err() }, size), context.Canceled)
-		require.Equal(t, 1, counted)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		member, hanging := writeTwice(t, &b)
+		for range 2 {
+			b.abandon(&peer.Peer{LocalAddr: member.LocalAddr(), Addr: &net.UnixAddr{Name: "other"}}, maxTrickling)
+			b.abandon(&peer.Peer{}, maxTrickling) // the call has got no connection
+			synctest.Sleep(leastBlocked)
+		}
+		require.Empty(t, hanging)
+	})
 }

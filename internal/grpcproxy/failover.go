@@ -29,7 +29,7 @@ type invoker func(ctx context.Context, path string, request raw) (raw, error)
 
 // invokeOnce is the invoker for calls that must not be repeated.
 func (p *Proxy) invokeOnce(ctx context.Context, path string, request raw) (answer raw, err error) {
-	err = p.backlog.Run(ctx, func() error { return p.conn.Invoke(ctx, path, request, &answer) }, func() int { return len(request) })
+	err = p.conn.Invoke(ctx, path, request, &answer)
 	return answer, err
 }
 

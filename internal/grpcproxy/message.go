@@ -33,6 +33,9 @@ func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 // Name implements encoding.CodecV2. The empty name keeps the content type "application/grpc".
 func (codec) Name() string { return "" }
 
+// requestSize returns the bytes of a request for codec.
+func requestSize(v any) int { return len(v.(raw)) }
+
 // fields calls f for each field of a message until f returns false. value is set for a varint, and
 // bytes for a length-delimited field. whole is the encoded field with its tag. fields returns false
 // if the message is malformed.

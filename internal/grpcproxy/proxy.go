@@ -20,7 +20,6 @@ import (
 	"etcd.alt/api/wire"
 	"etcd.alt/client"
 	"etcd.alt/internal/caller"
-	"etcd.alt/internal/dial"
 	"etcd.alt/internal/listen"
 	"etcd.alt/internal/rpc"
 )
@@ -65,7 +64,6 @@ type Proxy struct {
 	config   Config
 	logger   *zap.Logger
 	conn     *grpc.ClientConn
-	backlog  dial.Backlog // of conn
 	resolver *manual.Resolver
 	members  atomic.Pointer[[]endpoint]
 	express  *caller.Set // for small calls
@@ -132,7 +130,7 @@ func New(c Config) (*Proxy, error) {
 	if len(endpoints) > 1 {
 		p.endAlone()
 	}
-	if p.conn, p.resolver, err = connect(&c, endpoints, &p.backlog); err != nil {
+	if p.conn, p.resolver, err = connect(&c, endpoints); err != nil {
 		return nil, err
 	}
 	var config func() *tls.Config

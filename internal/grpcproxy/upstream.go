@@ -92,17 +92,20 @@ func state(endpoints []endpoint) resolver.State {
 
 // connect returns the connection to the members. Calls are distributed round-robin over the reachable members.
 // Endpoints may be replaced through the resolver.
-func connect(c *Config, endpoints []endpoint, backlog *dial.Backlog) (*grpc.ClientConn, *manual.Resolver, error) {
+func connect(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, error) {
 	r := manual.NewBuilderWithScheme("members")
 	r.InitialState(state(endpoints))
 	creds := insecure.NewCredentials()
 	if endpoints[0].secure {
 		creds = cert.Credentials(memberTLS(c))
 	}
+	backlog := new(dial.Backlog)
 	options := []grpc.DialOption{
 		grpc.WithResolvers(r),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),
 		grpc.WithTransportCredentials(backlog.Wrap(dial.FirstByteWithin(patience, creds))),
+		backlog.Unary(requestSize),
+		backlog.Streams(requestSize),
 		grpc.WithContextDialer(dial.Dialer{Timeout: patience}.Dial),
 		grpc.WithIdleTimeout(0),
 		grpc.WithDisableRetry(),
