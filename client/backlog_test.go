@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/test/member"
@@ -49,6 +51,29 @@ func TestCall_EndsAConnectionThatKeepsManyRequests(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCall_CountsForTheBacklogIfAnInterceptorEndsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		address, value := nowhere(), strings.Repeat("v", 1<<20)
+		member.Deaf(t, listenNear(t, address))
+		timeout := grpc.WithChainUnaryInterceptor(func(ctx context.Context, path string, request, answer any, conn *grpc.ClientConn,
+			invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+			ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			defer cancel()
+			return invoke(ctx, path, request, answer, conn, options...)
+		})
+		c := connectTo(t, Config{Endpoints: []string{address}, DialOptions: []grpc.DialOption{timeout}})
+		require.NoError(t, c.Reach(t.Context()))
+		ended := make(chan bool, 1)
+		go func() { ended <- c.conn.WaitForStateChange(t.Context(), connectivity.Ready) }()
+		for range 32 {
+			_, err := c.Put(t.Context(), "k", value)
+			require.Error(t, err)
+		}
+		synctest.Wait()
+		require.Len(t, ended, 1)
+	})
 }
 
 func TestCall_WaitingRequestsTakeAboutTheirSize(t *testing.T) {

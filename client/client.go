@@ -89,8 +89,6 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 		grpc.WithDefaultServiceConfig(spread),
 		grpc.WithContextDialer(dial.Dialer{Timeout: c.config.DialTimeout, Silence: c.silence()}.Dial),
 		grpc.WithTransportCredentials(c.backlog.Wrap(countingCredentials{dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure()))})),
-		c.backlog.Unary(requestSize),
-		c.backlog.Streams(requestSize),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.attemptTimeout()}),
 		grpc.WithDefaultCallOptions(
 			grpc.WaitForReady(true),
@@ -106,7 +104,9 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 			PermitWithoutStream: c.config.PermitWithoutStream,
 		}))
 	}
-	conn, err := grpc.NewClient(scheme+":///members", append(options, c.config.DialOptions...)...)
+	options = append(options, c.config.DialOptions...)
+	options = append(options, c.backlog.Unary(requestSize), c.backlog.Streams(requestSize))
+	conn, err := grpc.NewClient(scheme+":///members", options...)
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}

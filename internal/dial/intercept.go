@@ -10,7 +10,7 @@ import (
 )
 
 // Unary returns the option that reports unary calls to b. A call counts for its connection if its context ends while it
-// runs. size returns the bytes of a request.
+// runs. size returns the bytes of a request. The option must follow all other interceptors, which may repeat a call or change its context.
 func (b *Backlog) Unary(size func(request any) int) grpc.DialOption {
 	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, path string, request, answer any, conn *grpc.ClientConn,
 		invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
