@@ -43,7 +43,6 @@ type shared struct {
 	config  Config
 	members *directory
 	conn    *grpc.ClientConn
-	backlog dial.Backlog
 	auth    *login // nil if there is neither user nor token
 	logger  *zap.Logger
 	closing sync.Once
@@ -84,11 +83,12 @@ func New(ctx context.Context, config Config) (*Client, error) {
 
 // connect returns a gRPC connection that balances over the endpoints of d. The caller closes it.
 func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
+	backlog := new(dial.Backlog)
 	options := []grpc.DialOption{
 		grpc.WithResolvers(d),
 		grpc.WithDefaultServiceConfig(spread),
 		grpc.WithContextDialer(dial.Dialer{Timeout: c.config.DialTimeout, Silence: c.silence()}.Dial),
-		grpc.WithTransportCredentials(c.backlog.Wrap(countingCredentials{dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure()))})),
+		grpc.WithTransportCredentials(backlog.Wrap(countingCredentials{dial.FirstByteWithin(c.config.DialTimeout, c.credentials(d.secure()))})),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: c.attemptTimeout()}),
 		grpc.WithDefaultCallOptions(
 			grpc.WaitForReady(true),
@@ -105,7 +105,7 @@ func (c *Client) connect(d *directory) (*grpc.ClientConn, error) {
 		}))
 	}
 	options = append(options, c.config.DialOptions...)
-	options = append(options, c.backlog.Unary(requestSize), c.backlog.Streams(requestSize))
+	options = append(options, backlog.Unary(requestSize), backlog.Streams(requestSize))
 	conn, err := grpc.NewClient(scheme+":///members", options...)
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
