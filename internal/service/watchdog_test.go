@@ -57,7 +57,7 @@ func TestWatchdog_CountsAPauseOfTheMemberAsOneStep(t *testing.T) {
 		s := &timedStream{began: time.Now()}
 		w := newWatchdog(s, longestListing)
 		w.mu.timer.Reset(pause) // the timer of a paused process fires late
-		time.Sleep(longestListing)
+		synctest.Sleep(longestListing)
 		require.Equal(t, pause+stalledListing-watchdogStep, time.Duration(s.resetAt.Load()))
 	})
 }
