@@ -1,28 +1,32 @@
 package mvcc
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"iter"
 	"math"
 	"slices"
 	"weak"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
 )
 
-// agendaChanges limits the changes of an Agenda, unless they belong to one revision. Each takes 16 bytes.
+// agendaChanges limits the changes of an Agenda, unless they belong to one revision. Each takes 24 bytes.
 const agendaChanges = 1024
 
 // Agenda lists the changes of some keys in a span of revisions, so that View.ListedChanges can skip all others. It stays
 // valid in later views of its keyspace, and keeps no view in memory. The zero Agenda covers no revision.
 type Agenda struct {
 	keyspace    weak.Pointer[Keyspace]
-	from, until int64            // the span is [from, until)
-	changes     []store.Revision // ascending
+	from, until int64          // the span is [from, until)
+	changes     []store.Wanted // ascending
 }
 
-// Covers reports whether the agenda has all changes of its keys at a revision of v.
+// Covers reports whether the agenda has all changes of its keys at a revision of v, and that revision is above the compacted one.
 func (a *Agenda) Covers(v *View, revision int64) bool {
-	return a.from <= revision && revision < a.until && a.keyspace.Value() == v.keyspace
+	return a.from <= revision && revision < a.until && revision > v.Compacted && a.keyspace.Value() == v.keyspace
 }
 
 // Skipped returns the least number of revisions in the span that have no listed change.
@@ -41,8 +45,8 @@ type Interest struct {
 func (v *View) Agenda(interests iter.Seq[Interest], from int64, steps int) (a Agenda, left int) {
 	a, left = Agenda{keyspace: weak.Make(v.keyspace), from: from, until: v.Revision + 1}, steps
 	room := 2 * agendaChanges
-	add := func(r store.Revision) {
-		if r.Main >= a.until {
+	add := func(r store.Wanted) {
+		if r.Revision.Main >= a.until {
 			return
 		}
 		if a.changes = append(a.changes, r); len(a.changes) >= room {
@@ -54,7 +58,7 @@ func (v *View) Agenda(interests iter.Seq[Interest], from int64, steps int) (a Ag
 		before := max(from, in.From) - 1
 		visit := func(_ string, head *version) bool {
 			for left--; left >= 0 && head.after(before); left-- {
-				add(head.revision())
+				add(head.record())
 				head = head.older.Load()
 			}
 			return left >= 0
@@ -69,7 +73,7 @@ func (v *View) Agenda(interests iter.Seq[Interest], from int64, steps int) (a Ag
 		}
 	}
 	// A deletion at the compacted revision is still a change, but its key may have left the index.
-	if left < 0 || from <= v.Compacted || from <= v.keyspace.sweeping.Load() {
+	if left < 0 || v.swept(from) {
 		return Agenda{}, 0
 	}
 	a.trim()
@@ -80,9 +84,9 @@ func (v *View) Agenda(interests iter.Seq[Interest], from int64, steps int) (a Ag
 // trim sorts the changes. If there are too many, it ends the span after the last revision that fits completely, or after the
 // first one with a change.
 func (a *Agenda) trim() {
-	slices.SortFunc(a.changes, store.Revision.Compare)
+	slices.SortFunc(a.changes, byRevision)
 	if a.changes = slices.Compact(a.changes); len(a.changes) > agendaChanges {
-		a.until = max(a.changes[agendaChanges].Main, a.changes[0].Main+1)
+		a.until = max(a.changes[agendaChanges].Revision.Main, a.changes[0].Revision.Main+1)
 		a.changes = a.changes[:a.index(a.until)]
 	}
 }
@@ -92,32 +96,59 @@ func (a *Agenda) Large() bool { return len(a.changes) > agendaChanges }
 
 // index returns the position of the first change at or after a revision.
 func (a *Agenda) index(revision int64) int {
-	i, _ := slices.BinarySearchFunc(a.changes, store.Revision{Main: revision}, store.Revision.Compare)
+	i, _ := slices.BinarySearchFunc(a.changes, revision, func(w store.Wanted, main int64) int { return cmp.Compare(w.Revision.Main, main) })
 	return i
 }
 
-// seekSteps is about the number of steps of a cursor that take as long as one seek.
-const seekSteps = 8
-
 // ListedChanges is like Changes, but reads only the changes of an agenda, up to the end of its span. The agenda must cover from.
-// If a sweep has deleted a listed change, wanted may be called for others.
-func (v *View) ListedChanges(a *Agenda, from int64, bytes int, wanted func(key string) bool, fn func(*Change) bool) (next int64, err error) {
-	listed := a.changes[a.index(from):]
-	advance := func(records *store.Records) bool {
-		if len(listed) == 0 || !records.Next() {
-			return false
-		}
-		due := listed[0]
-		listed = listed[1:]
-		for steps := int64(0); records.Revision().Compare(due) < 0; steps++ {
-			if max(steps, due.Main-records.Revision().Main) >= seekSteps {
-				records.SkipTo(due)
-			}
-			if !records.Next() {
-				return false
-			}
-		}
-		return true
+// If a compaction has reached from meanwhile, the error is errs.Compacted. The agenda then does not cover from in later views.
+func (v *View) ListedChanges(a *Agenda, from int64, bytes int, fn func(*Change) (more bool, _ error)) (next int64, err error) {
+	records, err := v.keyspace.store.NewRecordReader()
+	if err != nil {
+		return 0, fmt.Errorf("mvcc: changes from revision %d: %w", from, err)
 	}
-	return v.changes(from, min(a.until-1, v.Revision), bytes, advance, wanted, fn)
+	defer records.Close()
+	if v.swept(from) {
+		return 0, errs.Compacted
+	}
+	end := min(a.until, v.Revision+1)
+	listed := a.changes[a.index(from):a.index(end)]
+	var c Change
+	more, ahead := true, v.ReadAhead()
+	for i, w := range listed {
+		if w.Revision.Main > c.Revision.Main && (!more || bytes <= 0) {
+			return w.Revision.Main, nil
+		}
+		ahead.Before(i, len(listed), func(window *Window, step int) { window.addRecord(listed[step]) })
+		if c, err = readChange(records, w); errors.Is(err, store.ErrNotFound) && v.swept(from) {
+			return 0, errs.Compacted
+		} else if err != nil {
+			return 0, fmt.Errorf("mvcc: change %v: %w", w.Revision, err)
+		}
+		bytes -= len(c.Record)
+		again, err := fn(&c)
+		if err != nil {
+			return 0, err
+		}
+		more = more && again
+	}
+	return end, nil
+}
+
+// swept reports whether a sweep may have removed changes of a revision from the index or the store.
+func (v *View) swept(revision int64) bool {
+	return revision <= v.Compacted || revision <= v.keyspace.sweeping.Load()
+}
+
+// readChange returns the change of a record. It is valid until the next read.
+func readChange(records store.RecordReader, w store.Wanted) (Change, error) {
+	record, tombstone, err := records.Read(w)
+	if err != nil {
+		return Change{}, err
+	}
+	kv, err := decodeKeyValue(record)
+	if tombstone && len(record) != fieldSize(len(kv.key)) { // an imported tombstone may have more than its key
+		record = appendKeyValue(nil, kv.key, 0, 0, 0, "", 0)
+	}
+	return Change{Revision: w.Revision, Tombstone: tombstone, Record: record, key: view(kv.key)}, err
 }

@@ -11,7 +11,7 @@ import (
 // Changes calls fn, in order, for each stored change with a revision in [from, v.Revision]. The arguments
 // revisions and bytes limit the number of revisions and the size of the keys and records read. Changes stops early at
 // either limit, or when fn has returned false, but never within a revision. next is the revision to continue
-// with.
+// with. An error of fn ends the call at once.
 //
 // Changes first calls wanted with the key of a change. If it returns false, the change is skipped, and its record is not read.
 // It then counts as at least skippedBytes.
@@ -19,18 +19,11 @@ import (
 // The Change, including its record and key, is valid only until fn returns. Errors:
 // errs.Compacted if the history since from is incomplete, or a failure of the
 // store, such as store.ErrReplaced.
-func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string) bool, fn func(*Change) bool) (next int64, err error) {
+func (v *View) Changes(from int64, revisions, bytes int, wanted func(key string) bool, fn func(*Change) (more bool, _ error)) (next int64, err error) {
 	if from > v.Revision {
 		return from, nil
 	}
-	return v.changes(from, min(v.Revision, from+int64(revisions)-1), bytes, (*store.Records).Next, wanted, fn)
-}
-
-// skippedBytes is the least that a skipped change counts against the limit of bytes. A revision may have many changes.
-const skippedBytes = 256
-
-// changes is Changes for the revisions [from, last]. advance moves the cursor to the next change.
-func (v *View) changes(from, last int64, bytes int, advance func(*store.Records) bool, wanted func(key string) bool, fn func(*Change) bool) (next int64, err error) {
+	last := min(v.Revision, from+int64(revisions)-1)
 	records := v.keyspace.store.Records(store.Revision{Main: from}, store.Revision{Main: last + 1})
 	defer records.Close()
 	// The cursor reads a snapshot of the store, so only a sweep that began before it was opened can have
@@ -40,7 +33,7 @@ func (v *View) changes(from, last int64, bytes int, advance func(*store.Records)
 	}
 	var c Change
 	var tombstone []byte
-	for more := true; advance(records); {
+	for more := true; records.Next(); {
 		r := records.Revision()
 		if r.Main > c.Revision.Main && (!more || bytes <= 0) {
 			return r.Main, nil
@@ -61,13 +54,20 @@ func (v *View) changes(from, last int64, bytes int, advance func(*store.Records)
 			return 0, fmt.Errorf("mvcc: change %v: %w", r, err)
 		}
 		bytes -= len(c.Record)
-		more = fn(&c) && more
+		again, err := fn(&c)
+		if err != nil {
+			return 0, err
+		}
+		more = more && again
 	}
 	if err := records.Close(); err != nil {
 		return 0, fmt.Errorf("mvcc: changes from revision %d: %w", from, err)
 	}
 	return last + 1, nil
 }
+
+// skippedBytes is the least that a skipped change counts against the limit of bytes. A revision may have many changes.
+const skippedBytes = 256
 
 // changeAt returns the key and the size of the record at a cursor, from its entry. The key is valid until the cursor moves.
 // The size of a tombstone is 0.

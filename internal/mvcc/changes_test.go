@@ -30,16 +30,18 @@ func tell(t *testing.T, v *View, c *Change) told {
 
 func allKeys(string) bool { return true }
 
+func ignoreChange(*Change) (bool, error) { return true, nil }
+
 // walk reads the changes since revision from in short calls of Changes. No call may
 // split a revision.
 func walk(t *testing.T, v *View, from int64, r *rand.Rand) (all []told) {
 	t.Helper()
 	for from <= v.Revision {
 		left := r.IntN(10)
-		next, err := v.Changes(from, 1+r.IntN(20), 1+r.IntN(1000), allKeys, func(c *Change) bool {
+		next, err := v.Changes(from, 1+r.IntN(20), 1+r.IntN(1000), allKeys, func(c *Change) (bool, error) {
 			all = append(all, tell(t, v, c))
 			left--
-			return left > 0
+			return left > 0, nil
 		})
 		require.NoError(t, err)
 		require.Greater(t, next, from)
@@ -115,7 +117,7 @@ func TestChanges_AreThoseOfTheUpdates(t *testing.T) {
 			checkAgenda(t, view, from, want, r)
 		}
 		if view.Compacted > 1 {
-			_, err = view.Changes(view.Compacted-1, 10, 10, allKeys, func(*Change) bool { return true })
+			_, err = view.Changes(view.Compacted-1, 10, 10, allKeys, ignoreChange)
 			require.ErrorIs(t, err, errs.Compacted)
 		}
 		require.NoError(t, s.Close())
@@ -160,9 +162,9 @@ func TestSweep_KeepsDeletionsAtTheCompactedRevision(t *testing.T) {
 		require.NoError(t, b.Commit())
 	}
 	var seen []told
-	_, err = view.Changes(3, 10, 1000, allKeys, func(c *Change) bool {
+	_, err = view.Changes(3, 10, 1000, allKeys, func(c *Change) (bool, error) {
 		seen = append(seen, tell(t, view, c))
-		return true
+		return true, nil
 	})
 	require.NoError(t, err)
 	require.Len(t, seen, 1)

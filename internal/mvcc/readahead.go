@@ -114,9 +114,11 @@ func (w *Window) full() bool {
 }
 
 func (w *Window) request(s *store.Store) {
-	slices.SortFunc(w.records, func(a, b store.Wanted) int { return a.Revision.Compare(b.Revision) })
+	slices.SortFunc(w.records, byRevision)
 	s.Prefetch(w.records...)
 }
+
+func byRevision(a, b store.Wanted) int { return a.Revision.Compare(b.Revision) }
 
 // chain has the listings of one answer.
 type chain struct {

@@ -44,11 +44,9 @@ func withVersions(t testing.TB, n int) (v *View, compact func(revision int64)) {
 
 // previousOf returns the record that the change of a revision has replaced.
 func previousOf(t testing.TB, v *View, revision int64) (record []byte) {
-	_, err := v.Changes(revision, 1, 1, allKeys, func(c *Change) bool {
-		var err error
+	_, err := v.Changes(revision, 1, 1, allKeys, func(c *Change) (_ bool, err error) {
 		record, err = v.Previous(c, nil)
-		require.NoError(t, err)
-		return false
+		return false, err
 	})
 	require.NoError(t, err)
 	return record

@@ -67,7 +67,7 @@ func TestView_FailsAfterASweepHasPassedIt(t *testing.T) {
 		_, _, err := old.RangeCached(&etcdserverpb.RangeRequest{Key: numbered(0), Revision: revision}, &scratch)
 		require.ErrorIs(t, err, want)
 	}
-	_, err := old.Changes(2, 10, 1000, allKeys, func(*Change) bool { return true })
+	_, err := old.Changes(2, 10, 1000, allKeys, ignoreChange)
 	require.ErrorIs(t, err, errs.Compacted)
 }
 

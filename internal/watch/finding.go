@@ -82,28 +82,21 @@ func (f *finding) read(most int) (next int64, err error) {
 		}
 		b.add(w, c.Revision.Main)
 	}
-	var failed error
-	var groups []*group // of the key of c
-	watched := func(key string) bool {
-		groups = f.index.groups(groups[:0], key)
-		return len(groups) > 0 && failed == nil
-	}
 	f.ahead.Begin(f.view)
-	next, err = f.changes(watched, func(change *mvcc.Change) bool {
+	return f.changes(func(change *mvcc.Change, groups []*group) (bool, error) {
 		c, known = change, false
 		for _, g := range groups {
 			for _, w := range g.watchers {
 				visit(w)
 			}
 		}
-		failed = f.complete(c, known)
-		f.ahead.After(f.view, c, f.reads)
 		if len(b.matches) > most && len(f.list) > 1 {
-			failed = errTooMuch
+			return false, errTooMuch
 		}
-		return f.bytes < sliceBytes && failed == nil
+		err := f.complete(c, known)
+		f.ahead.After(f.view, c, f.reads)
+		return f.bytes < sliceBytes, err
 	})
-	return next, errors.Join(failed, err)
 }
 
 // reads reports whether a slice reads the record of a change of a key, and probably the previous one.
@@ -114,24 +107,31 @@ func (f *finding) reads(key string) (record, previous bool) {
 	})
 }
 
-// changes is mvcc.View.Changes for the slice. It reads only the changes of watched keys if the index shows them, and
-// otherwise scans the history.
-func (f *finding) changes(watched func(key string) bool, fn func(*mvcc.Change) bool) (next int64, err error) {
+// changes is mvcc.View.Changes for the slice. fn also gets the groups that watch the key. changes reads only the changes of watched
+// keys if the index shows them, and otherwise scans the history.
+func (f *finding) changes(fn func(*mvcc.Change, []*group) (more bool, _ error)) (next int64, err error) {
+	var groups []*group
 	s := &f.search
 	if s.agenda.Covers(f.view, f.from) || f.from == lowestCursor(f.list, 0) && s.renew(f.view, f.list, f.from, f.wide.ahead(f.from)) {
-		return f.view.ListedChanges(&s.agenda, f.from, sliceRead, watched, fn)
+		return f.view.ListedChanges(&s.agenda, f.from, sliceRead, func(c *mvcc.Change) (bool, error) {
+			groups = f.index.groups(groups[:0], c.Key())
+			return fn(c, groups)
+		})
 	}
 	others := int64(0)
-	next, err = f.view.Changes(f.from, sliceRevisions, sliceRead, func(key string) bool {
-		if watched(key) {
-			return true
+	watched := func(key string) bool {
+		if groups = f.index.groups(groups[:0], key); len(groups) == 0 {
+			others++
 		}
-		others++
-		return false
-	}, fn)
+		return len(groups) > 0
+	}
+	next, err = f.view.Changes(f.from, sliceRevisions, sliceRead, watched, func(c *mvcc.Change) (bool, error) { return fn(c, groups) })
+	if err != nil {
+		return 0, err
+	}
 	s.scanned(others, next-f.from)
 	f.wide.note(next-1, others)
-	return next, err
+	return next, nil
 }
 
 // complete adds the previous record to the event for c, if a watcher wants that record. The
