@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/peer"
 )
 
 const (
@@ -47,32 +46,20 @@ func newAnswerLimit(least time.Duration) answerLimit {
 func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options ...grpc.CallOption) (up grpc.ClientStream, err error) {
 	l.heard = false
 	ctx = context.WithValue(ctx, turnKey{}, l.turn)
-	up, l.member, err = p.openPreferring(ctx, bidi, path, func(m string) bool { return l.avoided == "" || m != l.avoided }, options...)
+	up, l.member, err = p.openPreferring(ctx, bidi, path, func(m string) bool { return m != l.avoided }, options...)
 	return up, err
 }
 
-// openPreferring opens a stream, and returns it with the address of its member. It tries to reach a preferred member, with
-// up to two extra attempts for each other endpoint.
+// openPreferring opens a stream, and returns it with the address of its member. If a preferred member is connected, the stream
+// goes to one.
 func (p *Proxy) openPreferring(ctx context.Context, desc *grpc.StreamDesc, path string, preferred func(member string) bool, options ...grpc.CallOption) (grpc.ClientStream, string, error) {
-	ctx = withOwnTurn(ctx)
-	// The set of connected members may change between two attempts, so allow extra ones.
-	for left := 2 * (len(p.endpoints()) - 1); ; left-- {
-		attempt, cancel := context.WithCancel(ctx)
-		up, err := p.conn.NewStream(attempt, desc, path, options...)
-		if err != nil {
-			cancel()
-			return nil, "", err
-		}
-		member := ""
-		if at, ok := peer.FromContext(up.Context()); ok {
-			member = at.Addr.String()
-		}
-		if preferred(member) || left <= 0 {
-			context.AfterFunc(ctx, cancel)
-			return up, member, nil
-		}
-		cancel()
+	c := &choice{preferred: preferred}
+	up, err := p.conn.NewStream(withChoice(ctx, c), desc, path, options...)
+	if err != nil {
+		return nil, "", err
 	}
+	up.Context() // from here on, gRPC does not move the stream to another member
+	return up, c.picked, nil
 }
 
 // begin returns the timer for a new stream, not yet running. After each call of wait, the timer calls end unless an
@@ -92,7 +79,7 @@ func (l *answerLimit) check(ctx context.Context, p *Proxy, end context.CancelCau
 	}
 	ctx, l.endCheck = context.WithCancel(ctx)
 	member := l.member
-	p.tasks.Go(func() { p.routineCheck(ctx, member, end) })
+	p.tasks.Go(func() { p.silence.routineCheck(ctx, member, end) })
 }
 
 // skip must be called when check has ended a stream.

@@ -10,10 +10,12 @@ import (
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/balancer/endpointsharding"
 	"google.golang.org/grpc/balancer/roundrobin"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
 )
 
-// policy is the name of the load balancing policy for members. It is round_robin with support for withOwnTurn.
+// policy is the name of the load balancing policy for members. It is round_robin with the picker of this file.
 const policy = "etcd_alt_in_turn"
 
 func init() { balancer.Register(policyBuilder{}) }
@@ -29,6 +31,23 @@ func withOwnTurn(ctx context.Context) context.Context {
 	}
 	return context.WithValue(ctx, turnKey{}, new(atomic.Uint64))
 }
+
+// choice has the wishes of a call for its member. The picker uses it on the goroutine of the call.
+type choice struct {
+	only      string                   // if set, the call fails unless this member is connected
+	preferred func(member string) bool // nil for all members
+	picked    string                   // set by the picker, unless only is set
+}
+
+// choiceKey is the context key of a *choice.
+type choiceKey struct{}
+
+func withChoice(ctx context.Context, c *choice) context.Context {
+	return context.WithValue(ctx, choiceKey{}, c)
+}
+
+// silenceKey is the key of the proxy's *silence in the attributes of each endpoint.
+type silenceKey struct{}
 
 // policyBuilder implements balancer.Builder.
 type policyBuilder struct{}
@@ -55,25 +74,80 @@ func (c policyConn) UpdateState(s balancer.State) {
 	if len(p.ready) > 0 {
 		// The next picker must have the same order, because it may get the next attempt of a call.
 		slices.SortFunc(p.ready, func(a, b endpointsharding.ChildState) int {
-			return cmp.Compare(a.Endpoint.Addresses[0].Addr, b.Endpoint.Addresses[0].Addr)
+			return cmp.Compare(addressOf(a), addressOf(b))
 		})
+		p.silence = p.ready[0].Endpoint.Attributes.Value(silenceKey{}).(*silence)
 		p.turn.Store(uint64(rand.Uint32()))
 		s.Picker = p
 	}
 	c.ClientConn.UpdateState(s)
 }
 
-// picker chooses the connected members in turn.
+// picker chooses the connected members in turn. It skips those that the call does not prefer, and then the silent ones, as long
+// as others remain.
 type picker struct {
-	ready []endpointsharding.ChildState
-	turn  atomic.Uint64
+	ready   []endpointsharding.ChildState
+	silence *silence
+	turn    atomic.Uint64
 }
+
+func addressOf(child endpointsharding.ChildState) string { return child.Endpoint.Addresses[0].Addr }
 
 // Pick implements balancer.Picker.
 func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
-	turn := p.turn.Add(1)
-	if own, ok := info.Ctx.Value(turnKey{}).(*atomic.Uint64); ok && !own.CompareAndSwap(0, turn) {
-		turn = own.Add(1)
+	c, ok := info.Ctx.Value(choiceKey{}).(*choice)
+	if !ok {
+		c = &choice{}
 	}
-	return p.ready[turn%uint64(len(p.ready))].State.Picker.Pick(info)
+	if c.only != "" {
+		i := slices.IndexFunc(p.ready, func(child endpointsharding.ChildState) bool { return addressOf(child) == c.only })
+		if i < 0 {
+			return balancer.PickResult{}, status.Error(codes.Unavailable, "the member is not connected")
+		}
+		return p.ready[i].State.Picker.Pick(info)
+	}
+	turn := p.turn.Add(1)
+	own, _ := info.Ctx.Value(turnKey{}).(*atomic.Uint64)
+	if own != nil && own.Load() != 0 {
+		turn = own.Load() + 1
+	}
+	turn = p.bestFrom(turn, c)
+	if own != nil {
+		own.Store(turn)
+	}
+	child := p.at(turn)
+	c.picked = addressOf(child)
+	result, err := child.State.Picker.Pick(info)
+	if err == nil && len(p.ready) > 1 {
+		answered := p.silence.expect(c.picked)
+		result.Done = func(d balancer.DoneInfo) { // the children of round_robin set no Done
+			if d.BytesReceived {
+				answered()
+			}
+		}
+	}
+	return result, err
+}
+
+func (p *picker) at(turn uint64) endpointsharding.ChildState {
+	return p.ready[turn%uint64(len(p.ready))]
+}
+
+// bestFrom returns the next turn of a member that suits a call best, beginning with first.
+func (p *picker) bestFrom(first uint64, c *choice) (best uint64) {
+	const isSilent, isAvoided, none = 1, 2, 4
+	fewest := none
+	for turn := first; turn < first+uint64(len(p.ready)) && fewest > 0; turn++ {
+		member, flaws := addressOf(p.at(turn)), 0
+		if c.preferred != nil && !c.preferred(member) {
+			flaws += isAvoided
+		}
+		if p.silence.isSilent(member) {
+			flaws += isSilent
+		}
+		if flaws < fewest {
+			best, fewest = turn, flaws
+		}
+	}
+	return best
 }

@@ -6,22 +6,12 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"etcd.alt/api/errs"
-)
-
-const (
-	// checkAfter is how long a call may be unanswered before its member is checked. It is also the pause between checks.
-	checkAfter = 500 * time.Millisecond
-	// checkTimeout is how long a member may take to answer a check.
-	checkTimeout = 500 * time.Millisecond
-
-	healthPath = "/grpc.health.v1.Health/Check"
 )
 
 // invoker makes a unary call at a member.
@@ -41,6 +31,7 @@ func (p *Proxy) invokeWithFailover(ctx context.Context, path string, request raw
 	var checking sync.WaitGroup
 	defer checking.Wait()
 	var avoided []string
+	ctx = withOwnTurn(ctx)
 	for try := 1; ; try++ {
 		attempt, cancel := context.WithCancelCause(ctx)
 		up, member, err := p.openPreferring(attempt, unary, path, func(m string) bool { return !slices.Contains(avoided, m) })
@@ -50,7 +41,7 @@ func (p *Proxy) invokeWithFailover(ctx context.Context, path string, request raw
 		}
 		endpoints, known := len(p.endpoints()), slices.Contains(avoided, member)
 		if try <= 2*endpoints && (known || len(avoided) < endpoints-1) {
-			checking.Go(func() { p.routineCheck(attempt, member, cancel) })
+			checking.Go(func() { p.silence.routineCheck(attempt, member, cancel) })
 		}
 		answer, err := exchange(up, request)
 		cancel(nil)
@@ -62,7 +53,7 @@ func (p *Proxy) invokeWithFailover(ctx context.Context, path string, request raw
 		case isVerifyOnly(err) && !known && len(avoided) < endpoints-1:
 			avoided = append(avoided, member)
 		case try == 1 && isConnectionError(err):
-			// The call may have crossed a GOAWAY. gRPC does not repeat it, because openPreferring has asked for its peer.
+			// The call may have crossed a GOAWAY. gRPC does not repeat it, because openPreferring has bound it to its member.
 		default:
 			return answer, err
 		}
@@ -88,36 +79,4 @@ func exchange(up grpc.ClientStream, request raw) (answer raw, err error) {
 		err = up.RecvMsg(&answer)
 	}
 	return answer, err
-}
-
-// routineCheck checks a member until ctx ends. If the member is silent, it calls end with errHangs. All calls that wait
-// at a member share its checks.
-func (p *Proxy) routineCheck(ctx context.Context, member string, end context.CancelCauseFunc) {
-	for {
-		select {
-		case <-time.After(checkAfter):
-		case <-ctx.Done():
-			return
-		}
-		isSilent, _ := p.checks.LoadOrStore(member, sync.OnceValue(func() bool {
-			defer time.AfterFunc(checkAfter, func() { p.checks.Delete(member) })
-			return p.isSilent(member)
-		}))
-		if isSilent.(func() bool)() && ctx.Err() == nil {
-			end(errHangs)
-			return
-		}
-	}
-}
-
-// isSilent reports whether a health check of a member times out. It returns false if the balancer picks only other members.
-func (p *Proxy) isSilent(member string) bool {
-	ctx, cancel := context.WithTimeout(anonymous(p.ctx), checkTimeout)
-	defer cancel()
-	up, at, err := p.openPreferring(ctx, unary, healthPath, func(m string) bool { return m == member })
-	if err != nil || at != member {
-		return false
-	}
-	_, err = exchange(up, nil)
-	return status.Code(err) == codes.DeadlineExceeded
 }

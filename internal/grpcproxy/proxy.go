@@ -65,6 +65,7 @@ type Proxy struct {
 	logger   *zap.Logger
 	conn     *grpc.ClientConn
 	resolver *manual.Resolver
+	silence  *silence // of the members of conn
 	members  atomic.Pointer[[]endpoint]
 	express  *caller.Set // for small calls
 	server   *rpc.Server
@@ -87,7 +88,6 @@ type Proxy struct {
 	queued   atomic.Int64        // bytes of the large answers that hold recoding or wait for it
 	held     atomic.Int64        // bytes of calls that wait for a member
 	seen     atomic.Int64        // the highest revision in an answer; see also detectRestore
-	checks   sync.Map            // the recent check of each member address, as a func() bool; see routineCheck
 	cache    *cache
 	watches  *watches
 	renewals *renewals
@@ -130,7 +130,8 @@ func New(c Config) (*Proxy, error) {
 	if len(endpoints) > 1 {
 		p.endAlone()
 	}
-	if p.conn, p.resolver, err = connect(&c, endpoints); err != nil {
+	p.silence = newSilence()
+	if p.conn, p.resolver, err = connect(&c, endpoints, p.silence); err != nil {
 		return nil, err
 	}
 	var config func() *tls.Config
@@ -186,6 +187,7 @@ func (p *Proxy) close() error {
 	err := p.server.Shutdown(ctx)
 	p.cancel()
 	p.express.Close() // its goroutines may start tasks
+	p.silence.close()
 	p.tasks.Wait()
 	if closeErr := p.conn.Close(); err == nil {
 		err = closeErr
@@ -204,7 +206,7 @@ func (p *Proxy) SetEndpoints(texts []string) error {
 		return fmt.Errorf("%q and %q: one uses TLS, the other does not", old.address, texts[0])
 	}
 	p.members.Store(&endpoints)
-	p.resolver.UpdateState(state(endpoints))
+	p.resolver.UpdateState(state(endpoints, p.silence))
 	p.express.SetTargets(targets(endpoints))
 	if len(endpoints) > 1 {
 		p.endAlone()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/attributes"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
@@ -80,21 +81,22 @@ func parseEndpoints(texts []string, secure bool) ([]endpoint, error) {
 }
 
 // state converts endpoints to a resolver.State.
-func state(endpoints []endpoint) resolver.State {
+func state(endpoints []endpoint, silent *silence) resolver.State {
 	var s resolver.State
+	forPicker := attributes.New(silenceKey{}, silent)
 	for _, e := range endpoints {
 		a := resolver.Address{Addr: e.address, ServerName: e.name}
 		s.Addresses = append(s.Addresses, a)
-		s.Endpoints = append(s.Endpoints, resolver.Endpoint{Addresses: []resolver.Address{a}})
+		s.Endpoints = append(s.Endpoints, resolver.Endpoint{Addresses: []resolver.Address{a}, Attributes: forPicker})
 	}
 	return s
 }
 
 // connect returns the connection to the members. Calls are distributed round-robin over the reachable members.
 // Endpoints may be replaced through the resolver.
-func connect(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolver, error) {
+func connect(c *Config, endpoints []endpoint, silent *silence) (*grpc.ClientConn, *manual.Resolver, error) {
 	r := manual.NewBuilderWithScheme("members")
-	r.InitialState(state(endpoints))
+	r.InitialState(state(endpoints, silent))
 	creds := insecure.NewCredentials()
 	if endpoints[0].secure {
 		creds = cert.Credentials(memberTLS(c))
@@ -121,6 +123,7 @@ func connect(c *Config, endpoints []endpoint) (*grpc.ClientConn, *manual.Resolve
 	if err != nil {
 		return nil, nil, err
 	}
+	silent.conn = conn
 	conn.Connect()
 	return conn, r, nil
 }

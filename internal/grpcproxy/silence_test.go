@@ -1,0 +1,131 @@
+package grpcproxy
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"etcd.alt/api/etcdserverpb"
+)
+
+const compactPath = "/etcdserverpb.KV/Compact"
+
+// pausable is a fake member that answers all unary calls, unless it is paused.
+type pausable struct {
+	address string
+	paused  atomic.Bool
+	calls   atomic.Int64 // without health checks
+}
+
+// proxyOfPausables returns a rig when its proxy is connected to n members.
+func proxyOfPausables(t *testing.T, n int) (r *rig, members []*pausable) {
+	var addresses []string
+	for range n {
+		m := &pausable{}
+		m.address = fakeMember(t, func(s grpc.ServerStream) error {
+			if path, _ := grpc.MethodFromServerStream(s); path != healthPath {
+				m.calls.Add(1)
+			}
+			if m.paused.Load() {
+				<-t.Context().Done() // an error at the deadline of the call would be an answer
+			}
+			return s.SendMsg(&etcdserverpb.PutResponse{})
+		})
+		members, addresses = append(members, m), append(addresses, m.address)
+	}
+	r = to(t, addresses[0])
+	require.NoError(t, r.p.SetEndpoints(addresses))
+	for _, m := range members {
+		callUntilAt(t, r, m, r.compact)
+	}
+	return r, members
+}
+
+func (r *rig) compact(ctx context.Context) error {
+	return r.conn.Invoke(ctx, compactPath, &etcdserverpb.CompactionRequest{}, &etcdserverpb.CompactionResponse{})
+}
+
+// callUntilAt repeats a call until the member has got one. A call to a paused member is given up.
+func callUntilAt(t *testing.T, r *rig, m *pausable, call func(context.Context) error) {
+	t.Helper()
+	for before := m.calls.Load(); m.calls.Load() == before; {
+		require.NoError(t, r.ctx.Err())
+		ctx, cancel := context.WithTimeout(r.ctx, 200*time.Millisecond)
+		err := call(ctx)
+		cancel()
+		require.Contains(t, []codes.Code{codes.OK, codes.DeadlineExceeded}, status.Code(err))
+	}
+}
+
+func (r *rig) awaitSilent(m *pausable) {
+	r.t.Helper()
+	require.Eventually(r.t, func() bool { return r.p.silence.isSilent(m.address) }, 30*time.Second, 10*time.Millisecond)
+}
+
+func TestSilence_CallsAvoidASilentMemberUntilItAnswers(t *testing.T) {
+	t.Parallel()
+	for name, call := range map[string]func(*rig, context.Context) error{
+		"compaction": (*rig).compact,
+		"large put": func(r *rig, ctx context.Context) error {
+			return r.conn.Invoke(ctx, putPath, &etcdserverpb.PutRequest{Value: make([]byte, 100<<10)}, &etcdserverpb.PutResponse{})
+		},
+		"stream": func(r *rig, ctx context.Context) error {
+			s, err := r.conn.NewStream(ctx, unary, rangeStreamPath)
+			if err == nil {
+				err = s.SendMsg(&etcdserverpb.RangeRequest{})
+			}
+			if err == nil {
+				err = s.RecvMsg(&etcdserverpb.PutResponse{})
+			}
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r, members := proxyOfPausables(t, 2)
+			m, once := members[1], func(ctx context.Context) error { return call(r, ctx) }
+			m.paused.Store(true)
+			callUntilAt(t, r, m, once)
+			r.awaitSilent(m)
+			for range 10 {
+				require.NoError(t, once(r.ctx))
+			}
+			m.paused.Store(false)
+			callUntilAt(t, r, m, once)
+		})
+	}
+}
+
+// All links may be too slow for the checks.
+func TestSilence_SilentMembersGetCallsIfNoOtherIsLeft(t *testing.T) {
+	t.Parallel()
+	r, members := proxyOfPausables(t, 2)
+	for _, m := range members {
+		m.paused.Store(true)
+		callUntilAt(t, r, m, r.compact)
+		r.awaitSilent(m)
+	}
+	for _, m := range members {
+		callUntilAt(t, r, m, r.compact)
+	}
+}
+
+func TestSilence_ChecksEndWithTheEndpoint(t *testing.T) {
+	t.Parallel()
+	r, members := proxyOfPausables(t, 2)
+	members[1].paused.Store(true)
+	callUntilAt(t, r, members[1], r.compact)
+	r.awaitSilent(members[1])
+	require.NoError(t, r.p.SetEndpoints([]string{members[0].address}))
+	require.Eventually(t, func() bool {
+		r.p.silence.mu.Lock()
+		defer r.p.silence.mu.Unlock()
+		return len(r.p.silence.mu.suspects) == 0
+	}, 30*time.Second, 10*time.Millisecond)
+}
