@@ -50,7 +50,10 @@ func Open(o Options) (*Log, *Recovered, error) {
 		return nil, nil, err
 	}
 	r := &recovery{log: l}
-	if err := r.run(ids); err != nil {
+	if err = l.unshare(ids[len(ids)-1]); err == nil {
+		err = r.run(ids)
+	}
+	if err != nil {
 		l.release()
 		return nil, nil, err
 	}

@@ -95,8 +95,8 @@ func (l *Log) retireOldest() error {
 	if l.spare.hasRetired() || !l.opts.hasRoom() {
 		return l.deleteOldest()
 	}
-	if info, err := l.opts.FS.Stat(path); err != nil || info.Size() > l.opts.SegmentBytes {
-		return l.deleteOldest() // Prepare would leave old bytes after its zeros
+	if info, err := l.opts.FS.Stat(path); err != nil || info.Size() > l.opts.SegmentBytes || isShared(info) {
+		return l.deleteOldest() // Prepare would leave old bytes after its zeros, or erase the segment of another log
 	}
 	retired := l.spare.newPath(l.opts)
 	if err := l.opts.FS.Rename(path, retired); err != nil {
