@@ -153,14 +153,17 @@ func TestInitialCluster_MembersThatHaveNotStarted(t *testing.T) {
 
 func TestStart_DirectoriesThatCannotBeRead(t *testing.T) {
 	t.Parallel()
-	file := filepath.Join(t.TempDir(), "file")
+	file, link := filepath.Join(t.TempDir(), "file"), filepath.Join(t.TempDir(), "link")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	for flag, set := range map[string]func(*Config){"--data-dir": func(c *Config) { c.DataDir = file }, "--wal-dir": func(c *Config) { c.WALDir = file }} {
-		c := testConfig(t)
-		set(c)
-		_, err := Start(t.Context(), c, zap.NewNop())
-		require.ErrorContains(t, err, flag+": ")
-		require.ErrorContains(t, err, file+": not a directory")
+	require.NoError(t, os.Symlink("nowhere", link))
+	for path, want := range map[string]string{file: ": not a directory", link: " is a symbolic link to nowhere"} {
+		for flag, set := range map[string]func(*Config){"--data-dir": func(c *Config) { c.DataDir = path }, "--wal-dir": func(c *Config) { c.WALDir = path }} {
+			c := testConfig(t)
+			set(c)
+			_, err := Start(t.Context(), c, zap.NewNop())
+			require.ErrorContains(t, err, flag+": ")
+			require.ErrorContains(t, err, path+want)
+		}
 	}
 }
 

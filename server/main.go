@@ -11,11 +11,13 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"etcd.alt/api/version"
+	"etcd.alt/internal/datadir"
 )
 
 // Main runs a member until a signal stops it, and returns the exit status: 0 after a
 // clean stop, 1 after an error, 2 for a command line that cannot be read.
 func Main(args, environ []string, stdout, stderr io.Writer) int {
+	datadir.UnmaskOwner()
 	c, warnings, err := Parse(args, environ, stdout)
 	var usage *UsageError
 	var argument *argumentError

@@ -137,11 +137,14 @@ func (m *Member) logTornTail(d *datadir.Data) {
 }
 
 // checkDirectories returns an error that names the flag if --data-dir or --wal-dir exists but
-// cannot be read, for example because it belongs to another user.
+// cannot be read, for example because it belongs to another user. It also applies datadir.CheckPath.
 func (m *Member) checkDirectories() error {
 	for _, d := range [...]struct{ flag, path string }{{"--data-dir", m.config.directory()}, {"--wal-dir", m.config.WALDir}} {
 		if d.path == "" {
 			continue
+		}
+		if err := datadir.CheckPath(d.path); err != nil {
+			return fmt.Errorf("%s: %w", d.flag, err)
 		}
 		if _, err := m.fs.List(d.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%s: %w", d.flag, err)

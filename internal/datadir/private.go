@@ -23,7 +23,7 @@ const (
 // renamed and deleted, also on Windows.
 func Private(disk vfs.FS) vfs.FS { return privateFS{renamable(disk)} }
 
-// privateFS creates directories and files with access for their owner only, for any umask. The
+// privateFS creates directories and files with access for their owner only; see also UnmaskOwner. The
 // storage engine requests wider permissions.
 type privateFS struct{ vfs.FS }
 
@@ -59,11 +59,11 @@ func (p privateFS) Link(from, to string) error {
 func (p privateFS) Lock(name string) (io.Closer, error) {
 	if vfs.Root(p.FS) == vfs.Default {
 		dir, err := filepath.EvalSymlinks(filepath.Dir(name))
-		if err == nil {
-			dir, err = filepath.Abs(dir)
-		}
 		if err != nil {
 			return nil, err
+		}
+		if absolute, err := filepath.Abs(dir); err == nil { // the working directory may be deleted
+			dir = absolute
 		}
 		name = filepath.Join(dir, filepath.Base(name))
 	}

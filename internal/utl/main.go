@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"etcd.alt/api/version"
+	"etcd.alt/internal/datadir"
 )
 
 // The statuses that etcdutl exits with.
@@ -41,6 +42,7 @@ type tool struct {
 
 // Main runs etcdutl and returns the status to exit with.
 func Main(args []string, stdout, stderr io.Writer) int {
+	datadir.UnmaskOwner()
 	t := &tool{stdout: stdout, log: newLogger(stderr)}
 	root := t.root()
 	root.SetArgs(args)

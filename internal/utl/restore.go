@@ -93,21 +93,30 @@ func (r *restore) check(ctx context.Context) error {
 		return &failure{exitError, err}
 	}
 	for flag, dir := range map[string]string{"data-dir": r.dataDir, "wal-dir": r.walDir} {
-		if dir != "" && !r.isEmpty(dir) {
-			return &failure{exitError, fmt.Errorf("--%s %q is not empty or could not be read", flag, dir)}
+		if dir == "" {
+			continue
+		}
+		if err := datadir.CheckPath(dir); err != nil {
+			return &failure{exitError, fmt.Errorf("--%s: %w", flag, err)}
+		}
+		if err := r.checkEmpty(dir); err != nil {
+			return &failure{exitError, fmt.Errorf("--%s %q is not empty or could not be read: %w", flag, dir, err)}
 		}
 	}
 	return nil
 }
 
-// isEmpty reports whether dir is known to have no data.
-func (r *restore) isEmpty(dir string) bool {
+// checkEmpty returns an error unless dir is known to have no data.
+func (r *restore) checkEmpty(dir string) error {
 	names, err := content(dir)
 	// Scripts move only the directory "member" away. These files may stay then, and have no data.
 	names = slices.DeleteFunc(names, func(e fs.DirEntry) bool {
 		return dir == r.dataDir && e.Type().IsRegular() && slices.Contains([]string{datadir.LockFile, datadir.ReserveFile, archive.RepairFile}, e.Name())
 	})
-	return len(names) == 0 && err == nil
+	if len(names) > 0 {
+		return fmt.Errorf("it contains %q", names[0].Name())
+	}
+	return err
 }
 
 // restore makes the data directory from a snapshot file.
@@ -179,7 +188,7 @@ func (r *restore) make(fill func(*store.Store) (store.Applied, error)) error {
 		FS: vfs.Default, Path: r.dataDir, Log: r.walDir,
 		WAL: wal.Options{Salt: rand.Uint64()},
 		Begin: func() (datadir.Beginning, error) {
-			begun = r.isEmpty(r.dataDir) // it is locked now, so later files are those of this restore
+			begun = r.checkEmpty(r.dataDir) == nil // it is locked now, so later files are those of this restore
 			return datadir.Beginning{Self: self.ID, Members: r.options.Members, Fill: func(s *store.Store) (store.Applied, error) {
 				empty = true // the bootstrap has found no data in either directory
 				if err := archive.NoteRestore(datadir.Private(vfs.Default), datadir.HomePath(vfs.Default, r.dataDir)); err != nil {

@@ -1,0 +1,43 @@
+package datadir
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// CheckPath returns an error if an operator's path of a directory would not lead where it seems to: if it is a symbolic link without
+// a target, or if it has two meanings. It changes nothing, and ignores the errors that a use of the path reports well.
+func CheckPath(path string) error {
+	clean := filepath.Clean(path)
+	if target, err := os.Readlink(clean); err == nil {
+		if _, err := os.Stat(clean); os.IsNotExist(err) {
+			return fmt.Errorf("%s is a symbolic link to %s, which does not exist", path, target)
+		}
+	}
+	if !leavesLink(path) {
+		return nil
+	}
+	// Earlier releases have used the cleaned path if it existed.
+	used, err := os.ReadDir(clean)
+	if meant, _ := os.ReadDir(path); err == nil && (len(used) > 0 || len(meant) == 0) {
+		return nil
+	}
+	return fmt.Errorf("%s has \"..\" after a symbolic link, so it is not the same as %s: give a path without \"..\"", path, clean)
+}
+
+// leavesLink reports whether the operating system resolves the elements ".." of a path differently than filepath.Clean does.
+func leavesLink(path string) bool {
+	end := strings.LastIndex(path+"/", "/../")
+	if end < 0 {
+		return false
+	}
+	head := path[:end+len("/..")]
+	resolved, err := os.Stat(head)
+	if err != nil {
+		return false
+	}
+	cleaned, err := os.Stat(filepath.Clean(head))
+	return err != nil || !os.SameFile(resolved, cleaned)
+}

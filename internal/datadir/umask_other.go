@@ -1,0 +1,6 @@
+//go:build !unix
+
+package datadir
+
+// UnmaskOwner does nothing, because this system has no umask.
+func UnmaskOwner() {}
