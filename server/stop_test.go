@@ -23,6 +23,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/test/bufconn"
 
 	"etcd.alt/api/errs"
@@ -183,6 +184,26 @@ func TestClose_ServesStreamsUntilTheLeadershipIsTransferred(t *testing.T) {
 		require.NoError(t, answer.Body.Close())
 	}
 	require.NoError(t, <-closed)
+}
+
+func TestClose_LogsAFailedTransfer(t *testing.T) {
+	t.Parallel()
+	core, logs := observer.New(zap.WarnLevel)
+	members := make([]*Member, 2)
+	var starting errgroup.Group
+	for i, c := range steadyClusterOf(t, len(members)) {
+		starting.Go(func() (err error) {
+			if members[i], err = Start(t.Context(), c, zap.New(core)); err == nil {
+				t.Cleanup(func() { members[i].Close() })
+			}
+			return err
+		})
+	}
+	require.NoError(t, starting.Wait())
+	leader := leaderOf(t, members)
+	require.NoError(t, members[1-leader].Close())
+	require.NoError(t, members[leader].Close())
+	require.Equal(t, 1, logs.FilterMessageSnippet("leadership transfer failed").Len())
 }
 
 // A follower sends a proposal once. If the leader ended with it, the client would wait for the timeout.
