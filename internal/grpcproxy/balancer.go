@@ -23,7 +23,7 @@ func init() { balancer.Register(policyBuilder{}) }
 // turnKey is the context key of an *atomic.Uint64 with the turn of the last attempt, or 0 before the first one.
 type turnKey struct{}
 
-// withOwnTurn returns a context for the attempts of one call. Each attempt goes to the connected member after that of
+// withOwnTurn returns a context for the attempts of one call. The picker begins each search behind the member of
 // the previous attempt, even if other calls advance the balancer meanwhile.
 func withOwnTurn(ctx context.Context) context.Context {
 	if ctx.Value(turnKey{}) != nil {
@@ -37,12 +37,20 @@ type choice struct {
 	only      string                   // if set, the call fails unless this member is connected
 	preferred func(member string) bool // nil for all members
 	picked    string                   // set by the picker, unless only is set
+	outer     *choice                  // of the caller that repeats this call; may be nil
+}
+
+// avoids reports whether c or an outer choice does not prefer a member. c may be nil.
+func (c *choice) avoids(member string) bool {
+	return c != nil && (c.preferred != nil && !c.preferred(member) || c.outer.avoids(member))
 }
 
 // choiceKey is the context key of a *choice.
 type choiceKey struct{}
 
+// withChoice returns a context with c. The wishes of an earlier choice in ctx still apply.
 func withChoice(ctx context.Context, c *choice) context.Context {
+	c.outer, _ = ctx.Value(choiceKey{}).(*choice)
 	return context.WithValue(ctx, choiceKey{}, c)
 }
 
@@ -84,7 +92,7 @@ func (c policyConn) UpdateState(s balancer.State) {
 }
 
 // picker chooses the connected members in turn. It skips those that the call does not prefer, and then the silent ones, as long
-// as others remain.
+// as others remain. A silent member ranks above one that has refused the call, because it may only have a slow link.
 type picker struct {
 	ready   []endpointsharding.ChildState
 	silence *silence
@@ -95,31 +103,21 @@ func addressOf(child endpointsharding.ChildState) string { return child.Endpoint
 
 // Pick implements balancer.Picker.
 func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
-	c, ok := info.Ctx.Value(choiceKey{}).(*choice)
-	if !ok {
-		c = &choice{}
-	}
-	if c.only != "" {
+	c, _ := info.Ctx.Value(choiceKey{}).(*choice)
+	if c != nil && c.only != "" {
 		i := slices.IndexFunc(p.ready, func(child endpointsharding.ChildState) bool { return addressOf(child) == c.only })
 		if i < 0 {
 			return balancer.PickResult{}, status.Error(codes.Unavailable, "the member is not connected")
 		}
 		return p.ready[i].State.Picker.Pick(info)
 	}
-	turn := p.turn.Add(1)
-	own, _ := info.Ctx.Value(turnKey{}).(*atomic.Uint64)
-	if own != nil && own.Load() != 0 {
-		turn = own.Load() + 1
+	child := p.at(p.nextTurn(info.Ctx, c))
+	for ; c != nil; c = c.outer {
+		c.picked = addressOf(child)
 	}
-	turn = p.bestFrom(turn, c)
-	if own != nil {
-		own.Store(turn)
-	}
-	child := p.at(turn)
-	c.picked = addressOf(child)
 	result, err := child.State.Picker.Pick(info)
 	if err == nil && len(p.ready) > 1 {
-		answered := p.silence.expect(c.picked)
+		answered := p.silence.expect(addressOf(child))
 		result.Done = func(d balancer.DoneInfo) { // the children of round_robin set no Done
 			if d.BytesReceived {
 				answered()
@@ -133,13 +131,29 @@ func (p *picker) at(turn uint64) endpointsharding.ChildState {
 	return p.ready[turn%uint64(len(p.ready))]
 }
 
+// nextTurn returns the turn of the member for a call.
+func (p *picker) nextTurn(ctx context.Context, c *choice) uint64 {
+	own, _ := ctx.Value(turnKey{}).(*atomic.Uint64)
+	if own != nil && own.Load() != 0 {
+		own.Store(p.bestFrom(own.Load()+1, c))
+		return own.Load()
+	}
+	first := p.turn.Add(1)
+	turn := p.bestFrom(first, c)
+	p.turn.Add(turn - first) // otherwise one member would get all calls of a skipped one
+	if own != nil {
+		own.Store(turn)
+	}
+	return turn
+}
+
 // bestFrom returns the next turn of a member that suits a call best, beginning with first.
 func (p *picker) bestFrom(first uint64, c *choice) (best uint64) {
 	const isSilent, isAvoided, none = 1, 2, 4
 	fewest := none
 	for turn := first; turn < first+uint64(len(p.ready)) && fewest > 0; turn++ {
 		member, flaws := addressOf(p.at(turn)), 0
-		if c.preferred != nil && !c.preferred(member) {
+		if c.avoids(member) {
 			flaws += isAvoided
 		}
 		if p.silence.isSilent(member) {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"etcd.alt/api/errs"
 	"etcd.alt/api/etcdserverpb"
 )
 
@@ -114,6 +115,44 @@ func TestSilence_SilentMembersGetCallsIfNoOtherIsLeft(t *testing.T) {
 	for _, m := range members {
 		callUntilAt(t, r, m, r.compact)
 	}
+}
+
+func TestSilence_OtherMembersShareTheCalls(t *testing.T) {
+	t.Parallel()
+	r, members := proxyOfPausables(t, 3)
+	members[2].paused.Store(true)
+	callUntilAt(t, r, members[2], r.compact)
+	r.awaitSilent(members[2])
+	const calls = 20
+	for a, b := int64(0), int64(0); a != calls/2 || b != calls/2; { // on a busy machine a check may time out
+		members[0].calls.Store(0)
+		members[1].calls.Store(0)
+		for range calls {
+			require.NoError(t, r.compact(r.ctx))
+		}
+		a, b = members[0].calls.Load(), members[1].calls.Load()
+	}
+}
+
+// A member behind a slow link fails its checks, but answers.
+func TestSilence_ASlowMemberGetsTheCallsThatAnotherRefuses(t *testing.T) {
+	t.Parallel()
+	slow := fakeMember(t, func(s grpc.ServerStream) error {
+		time.Sleep(checkAfter + checkTimeout)
+		return s.SendMsg(&etcdserverpb.PutResponse{})
+	})
+	leaderless := fakeMember(t, func(grpc.ServerStream) error { return status.Error(errs.Status(errs.NoLeader)) })
+	r := to(t, slow)
+	require.NoError(t, r.compact(r.ctx))
+	require.NoError(t, r.p.SetEndpoints([]string{slow, leaderless}))
+	put := func() error {
+		return r.conn.Invoke(r.ctx, putPath, &etcdserverpb.PutRequest{Value: make([]byte, 100<<10)}, &etcdserverpb.PutResponse{})
+	}
+	for !r.p.silence.isSilent(slow) {
+		require.NoError(t, put())
+	}
+	require.NoError(t, put())
+	require.NoError(t, r.conn.Invoke(r.ctx, authenticatePath, &etcdserverpb.AuthenticateRequest{}, &etcdserverpb.AuthenticateResponse{}))
 }
 
 func TestSilence_ChecksEndWithTheEndpoint(t *testing.T) {
