@@ -2,14 +2,11 @@ package mvcc
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"iter"
 	"math"
 	"slices"
 	"weak"
 
-	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
 )
 
@@ -100,55 +97,7 @@ func (a *Agenda) index(revision int64) int {
 	return i
 }
 
-// ListedChanges is like Changes, but reads only the changes of an agenda, up to the end of its span. The agenda must cover from.
-// If a compaction has reached from meanwhile, the error is errs.Compacted. The agenda then does not cover from in later views.
-func (v *View) ListedChanges(a *Agenda, from int64, bytes int, fn func(*Change) (more bool, _ error)) (next int64, err error) {
-	records, err := v.keyspace.store.NewRecordReader()
-	if err != nil {
-		return 0, fmt.Errorf("mvcc: changes from revision %d: %w", from, err)
-	}
-	defer records.Close()
-	if v.swept(from) {
-		return 0, errs.Compacted
-	}
-	end := min(a.until, v.Revision+1)
-	listed := a.changes[a.index(from):a.index(end)]
-	var c Change
-	more, ahead := true, v.ReadAhead()
-	for i, w := range listed {
-		if w.Revision.Main > c.Revision.Main && (!more || bytes <= 0) {
-			return w.Revision.Main, nil
-		}
-		ahead.Before(i, len(listed), func(window *Window, step int) { window.addRecord(listed[step]) })
-		if c, err = readChange(records, w); errors.Is(err, store.ErrNotFound) && v.swept(from) {
-			return 0, errs.Compacted
-		} else if err != nil {
-			return 0, fmt.Errorf("mvcc: change %v: %w", w.Revision, err)
-		}
-		bytes -= len(c.Record)
-		again, err := fn(&c)
-		if err != nil {
-			return 0, err
-		}
-		more = more && again
-	}
-	return end, nil
-}
-
 // swept reports whether a sweep may have removed changes of a revision from the index or the store.
 func (v *View) swept(revision int64) bool {
 	return revision <= v.Compacted || revision <= v.keyspace.sweeping.Load()
-}
-
-// readChange returns the change of a record. It is valid until the next read.
-func readChange(records store.RecordReader, w store.Wanted) (Change, error) {
-	record, tombstone, err := records.Read(w)
-	if err != nil {
-		return Change{}, err
-	}
-	kv, err := decodeKeyValue(record)
-	if tombstone && len(record) != fieldSize(len(kv.key)) { // an imported tombstone may have more than its key
-		record = appendKeyValue(nil, kv.key, 0, 0, 0, "", 0)
-	}
-	return Change{Revision: w.Revision, Tombstone: tombstone, Record: record, key: view(kv.key)}, err
 }

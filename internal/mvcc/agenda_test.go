@@ -1,18 +1,14 @@
 package mvcc
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"etcd.alt/api/errs"
 	"etcd.alt/internal/store"
-	"etcd.alt/test/colddisk"
 	"etcd.alt/test/sim/disk"
 )
 
@@ -134,109 +130,5 @@ func TestAgenda_SkipsNothingThatASweepHasHidden(t *testing.T) {
 	compactAndSweep(t, s, u, 4)
 	a, _ := old.Agenda(interestIn(Interest{Key: []byte("k")}), 2, plentySteps)
 	require.False(t, a.Covers(old, 2))
-	require.NoError(t, s.Close())
-}
-
-// sparseHistory writes n versions of the key "k", each followed by a large value of another key. It returns their agenda.
-func sparseHistory(t *testing.T, o store.Options, n int) (*store.Store, *Update, *View, *Agenda) {
-	t.Helper()
-	o.Dir = "store"
-	s, err := store.Open(o)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, s.Close()) })
-	u, err := Load(s, 1, 0)
-	require.NoError(t, err)
-	for i := range n {
-		u.Put([]byte("k"), fmt.Append(nil, i), 0)
-		u.Put([]byte("other"), make([]byte, 24<<10), 0)
-		u.End()
-	}
-	v := commit(t, s, u)
-	require.NoError(t, s.Flush())
-	a, _ := v.Agenda(interestIn(Interest{Key: []byte("k")}), 2, plentySteps)
-	return s, u, v, &a
-}
-
-// listedValues returns the values of an agenda from revision 2 on. It calls during after each.
-func listedValues(v *View, a *Agenda, during func()) (values []string, err error) {
-	_, err = v.ListedChanges(a, 2, 1<<20, func(c *Change) (bool, error) {
-		values = append(values, string(Value(c.Record)))
-		during()
-		return true, nil
-	})
-	return values, err
-}
-
-func TestListedChanges_WaitsOnceForManyRecords(t *testing.T) {
-	fs := colddisk.New(vfs.NewMem())
-	_, _, v, a := sparseHistory(t, store.Options{FS: fs}, 2*windowRecords)
-	want, err := listedValues(v, a, func() {})
-	require.NoError(t, err)
-	require.Len(t, want, 2*windowRecords)
-	require.Zero(t, fs.Counts().Requests, "records in memory")
-	fs.Evict()
-	got, err := listedValues(v, a, func() {})
-	require.NoError(t, err)
-	require.Equal(t, want, got)
-	require.Equal(t, 3, fs.Counts().Waits, "the first record, and two windows")
-}
-
-// The caller gets all changes, or errs.Compacted.
-func TestListedChanges_BesideACompaction(t *testing.T) {
-	for name, c := range map[string]struct {
-		inEngine bool
-		want     []string
-		err      error
-	}{
-		"segments": {want: []string{"0", "1", "2"}},
-		"format 2": {inEngine: true, want: []string{"0"}, err: errs.Compacted},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s, u, old, a := sparseHistory(t, store.Options{FS: disk.New(), InEngine: c.inEngine}, 3)
-			var later *View
-			got, err := listedValues(old, a, func() {
-				if later == nil {
-					later = compactAndSweep(t, s, u, 4)
-					require.NoError(t, s.Defragment(t.Context(), nil))
-				}
-			})
-			require.ErrorIs(t, err, c.err)
-			require.Equal(t, c.want, got)
-			got, err = listedValues(old, a, func() {})
-			require.ErrorIs(t, err, errs.Compacted)
-			require.Empty(t, got)
-			require.False(t, a.Covers(later, 4), "the caller would repeat the call for ever")
-		})
-	}
-}
-
-func TestChanges_EndAtAnErrorWithinARevision(t *testing.T) {
-	_, _, v, _ := sparseHistory(t, store.Options{FS: disk.New()}, 1)
-	a, _ := v.Agenda(interestIn(Interest{Key: []byte("a"), End: []byte("z")}), 2, plentySteps)
-	failure, calls := errors.New("failure"), 0
-	fail := func(*Change) (bool, error) {
-		calls++
-		return true, failure
-	}
-	_, err := v.ListedChanges(&a, 2, 1<<20, fail)
-	require.ErrorIs(t, err, failure)
-	_, err = v.Changes(2, 1, 1<<20, allKeys, fail)
-	require.ErrorIs(t, err, failure)
-	require.Equal(t, 2, calls)
-}
-
-func TestListedChanges_ImportedTombstoneHasOnlyItsKey(t *testing.T) {
-	s := open(t, disk.New())
-	b := s.NewBatch()
-	require.NoError(t, SetRecord(b, store.Revision{Main: 2}, false, appendKeyValue(nil, "k", 2, 2, 1, "v", 0)))
-	require.NoError(t, SetRecord(b, store.Revision{Main: 3}, true, appendKeyValue(nil, "k", 2, 3, 1, "v", 0)))
-	require.NoError(t, b.Commit())
-	u, err := Load(s, 3, 0)
-	require.NoError(t, err)
-	v, r := u.Publish(), rand.New(rand.NewPCG(1, 2))
-	a, _ := v.Agenda(interestIn(Interest{Key: []byte("k")}), 2, plentySteps)
-	got, _ := listed(t, v, &a, 2, r)
-	require.Len(t, got, 2)
-	require.Equal(t, walk(t, v, 2, r), got)
 	require.NoError(t, s.Close())
 }

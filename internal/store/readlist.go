@@ -61,18 +61,19 @@ func (r *reader) NewRecordReader() (RecordReader, error) {
 
 // Read returns the value of a record, which is valid until the next call. Neighbours with ascending revisions share a system call.
 // Errors: ErrNotFound, or a failure of the store. A deleted record may still be found.
-func (c RecordReader) Read(w Wanted) (value []byte, tombstone bool, err error) {
+func (c RecordReader) Read(w Wanted) ([]byte, error) {
 	if err := c.reader.alive(); err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	one, err := c.records.ReadSized(w)
 	if errors.Is(err, segment.ErrNotFound) {
-		return c.reader.RecordSized(w, nil) // a record of format 2
+		value, _, err := c.reader.RecordSized(w, nil) // a record of format 2
+		return value, err
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("store: read record %v: %w", w.Revision, c.reader.cause(err))
+		return nil, fmt.Errorf("store: read record %v: %w", w.Revision, c.reader.cause(err))
 	}
-	return one.Value, one.Tombstone, nil
+	return one.Value, nil
 }
 
 // Close releases the files. It must be called once.
