@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -20,11 +21,16 @@ func CheckPath(path string) error {
 		return nil
 	}
 	// Earlier releases have used the cleaned path if it existed.
-	used, err := os.ReadDir(clean)
-	if meant, _ := os.ReadDir(path); err == nil && (len(used) > 0 || len(meant) == 0) {
+	if _, err := os.Stat(clean); err == nil && (hasContent(clean) || !hasContent(path)) {
 		return nil
 	}
 	return fmt.Errorf("%s has \"..\" after a symbolic link, so it is not the same as %s: give a path without \"..\"", path, clean)
+}
+
+// hasContent reports whether a directory has more than a new file system.
+func hasContent(dir string) bool {
+	entries, _ := os.ReadDir(dir) // a later use reports the error
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" })
 }
 
 // leavesLink reports whether the operating system resolves the elements ".." of a path differently than filepath.Clean does.

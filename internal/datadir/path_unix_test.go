@@ -13,7 +13,7 @@ import (
 
 func TestCheckPath(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, dir := range []string{"real/x", "real/data/member", "real/hidden/member", "hidden", "used/member", "real/used/member", "prepared"} {
+	for _, dir := range []string{"real/x", "real/data/member", "real/hidden/member", "hidden/lost+found", "used/member", "real/used/member", "prepared", "real/prepared/lost+found"} {
 		require.NoError(t, os.MkdirAll(dir, 0o700))
 	}
 	require.NoError(t, os.Symlink("real/x", "link"))
