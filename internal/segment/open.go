@@ -282,32 +282,6 @@ func (p *part) scan(size int64, rest func()) (ended, err error) {
 	return nil, nil
 }
 
-// seal writes the index of a segment over the existing one. If a crash has left the segment without an index, seal
-// appends one at the end of the file.
-func (p *part) seal() error {
-	f, err := p.fs.OpenReadWrite(p.path, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	at := p.index
-	if at == 0 {
-		info, err := f.Stat()
-		if err != nil {
-			return errors.Join(err, f.Close())
-		}
-		at = info.Size()
-	}
-	end := footer{index: p.end, entries: p.entries, last: Revision{max(p.last.Main, p.from), p.last.Sub}}
-	if at+int64(entryBytes*len(p.entries)) > maxOffset {
-		return f.Close() // the index does not fit, so the next start scans the records again
-	}
-	_, err = f.WriteAt(end.append(nil, p.from), at)
-	if err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
-}
-
 // Verify reads a segment and compares all checksums. rest, if set, is called before each read.
 func Verify(fs vfs.FS, path string, rest func()) error {
 	p, err := openPart(fs, path, nil)

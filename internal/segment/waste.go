@@ -2,7 +2,9 @@ package segment
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 	"sync/atomic"
 
@@ -70,7 +72,7 @@ func (l *Log) clean(rest func()) error {
 		default:
 			err = l.deleteInSteps(path, l.steps(paths[i:]), rest)
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // unshare may have used the name of an unfinished file
 			return fmt.Errorf("segment: %w", err)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"etcd.alt/internal/hardlink"
 )
 
 // Recovered is the result of Open. It belongs to the caller.
@@ -45,15 +47,17 @@ func Open(o Options) (*Log, *Recovered, error) {
 	if len(ids) == 0 {
 		return nil, nil, fmt.Errorf("wal: open %s: %w", o.Dir, ErrNoLog)
 	}
+	// Only the last segment gets new bytes.
+	last := o.FS.PathJoin(o.Dir, segmentName(ids[len(ids)-1]))
+	if _, err := hardlink.Unshare(o.FS, last, last+tempSuffix); err != nil {
+		return nil, nil, fmt.Errorf("wal: %w", err)
+	}
 	l, err := newLog(o)
 	if err != nil {
 		return nil, nil, err
 	}
 	r := &recovery{log: l}
-	if err = l.unshare(ids[len(ids)-1]); err == nil {
-		err = r.run(ids)
-	}
-	if err != nil {
+	if err := r.run(ids); err != nil {
 		l.release()
 		return nil, nil, err
 	}

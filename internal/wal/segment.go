@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"etcd.alt/internal/hardlink"
 )
 
 // writeCategory names our writes in Pebble's disk statistics.
@@ -95,7 +97,7 @@ func (l *Log) retireOldest() error {
 	if l.spare.hasRetired() || !l.opts.hasRoom() {
 		return l.deleteOldest()
 	}
-	if info, err := l.opts.FS.Stat(path); err != nil || info.Size() > l.opts.SegmentBytes || isShared(info) {
+	if info, err := l.opts.FS.Stat(path); err != nil || info.Size() > l.opts.SegmentBytes || hardlink.Shared(info) {
 		return l.deleteOldest() // Prepare would leave old bytes after its zeros, or erase the segment of another log
 	}
 	retired := l.spare.newPath(l.opts)
