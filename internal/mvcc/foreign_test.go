@@ -46,3 +46,36 @@ func TestLoad_RefusesASegmentOfAnotherHistory(t *testing.T) {
 		require.NoError(t, s.Close())
 	}
 }
+
+// The tables of a running member were copied before a compaction, and its segments afterwards.
+func TestLoad_RefusesASegmentThatIsNewerThanTheEntries(t *testing.T) {
+	dir, copied := t.TempDir(), t.TempDir()
+	s, err := store.Open(store.Options{FS: vfs.Default, Dir: dir})
+	require.NoError(t, err)
+	u, err := Load(s, 1, 1<<20)
+	require.NoError(t, err)
+	put := func(key, value string) {
+		u.Put([]byte(key), []byte(value), 0)
+		u.End()
+		commit(t, s, u)
+		require.NoError(t, s.Flush())
+	}
+	put("a", "1")
+	put("b", "1")
+	require.NoError(t, os.CopyFS(copied, os.DirFS(dir)))
+	put("a", "larger than the first value")
+	compactAndSweep(t, s, u, 4)
+	require.NoError(t, s.Defragment(t.Context(), nil))
+	require.NoError(t, s.Close())
+	segments, err := filepath.Glob(filepath.Join(dir, "*"+segment.Suffix))
+	require.NoError(t, err)
+	require.Len(t, segments, 1)
+	rewritten := filepath.Join(copied, filepath.Base(segments[0]))
+	require.NoError(t, os.Rename(segments[0], rewritten))
+
+	s, err = store.Open(store.Options{FS: vfs.Default, Dir: copied})
+	require.NoError(t, err)
+	_, err = Load(s, 3, 1<<20)
+	require.ErrorContains(t, err, rewritten+" is damaged: it lacks needed records")
+	require.NoError(t, s.Close())
+}

@@ -134,6 +134,9 @@ func (u *Update) readVersions(ctx context.Context, spareBytes int64) (bulk, int,
 			return bulk{}, 0, err
 		}
 	}
+	if err := u.keyspace.store.CheckCounts(); err != nil {
+		return bulk{}, 0, fmt.Errorf("mvcc: %w", err)
+	}
 	u.keyspace.store.Counted()
 	return joinBulks(parts), len(parts), nil
 }

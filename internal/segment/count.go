@@ -1,6 +1,9 @@
 package segment
 
-import "sort"
+import (
+	"errors"
+	"sort"
+)
 
 // Counter counts the bytes of needed records in each segment; the rest is garbage. After Open, the owner counts all records, with one or more
 // Counters. A Counter belongs to one goroutine.
@@ -36,8 +39,47 @@ func (c *Counter) Add(r Revision, bytes int) {
 func (c *Counter) Close() error {
 	for i := range c.live {
 		c.set.parts[i].live.Add(c.live[i])
+		c.set.parts[i].counted.Add(c.live[i])
 	}
 	return c.set.drop()
+}
+
+var errIncomplete = errors.New("it lacks needed records: were the files of a running member copied one by one?")
+
+// CheckCounts returns a DamageError if the counted records of a segment have more bytes than the segment. A rewritten segment
+// then lies beside older entries. CheckCounts does nothing after Counted.
+func (l *Log) CheckCounts() error {
+	if l.counted.Load() {
+		return nil
+	}
+	s := l.hold()
+	defer s.drop() // the files are only read
+	for i := range s.parts {
+		if p := &s.parts[i]; p.counted.Load() > p.neededEnd()-headerBytes {
+			return p.damaged(errIncomplete)
+		}
+	}
+	return nil
+}
+
+// neededEnd returns the offset behind the last needed record, or a higher one if its block cannot be read.
+func (p *part) neededEnd() int64 {
+	begin, end := p.block(p.last)
+	block := make([]byte, end-begin)
+	if p.read(block, begin) != nil {
+		return p.end // a later read reports the error
+	}
+	for len(block) > 0 {
+		one, size, err := parseRecord(block, p.from)
+		if err != nil || !intact(block[:size]) {
+			return p.end
+		}
+		if one.Revision.Compare(p.last) > 0 {
+			break
+		}
+		block = block[size:]
+	}
+	return max(end-int64(len(block)), headerBytes)
 }
 
 // Counted must be called when all records are counted. Until it is called, Rewrite does nothing.

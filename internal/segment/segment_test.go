@@ -55,6 +55,7 @@ func (r *rig) open() {
 		c.Add(one.Revision, len(one.Value))
 	}
 	require.NoError(r.t, c.Close())
+	require.NoError(r.t, r.log.CheckCounts())
 	r.log.Counted()
 }
 

@@ -3,9 +3,11 @@ package store
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -31,6 +33,9 @@ func (f recordsFirst) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 // Lock implements vfs.FS.
 func (f recordsFirst) Lock(name string) (io.Closer, error) {
 	lock, err := f.FS.Lock(name)
+	if errors.Is(err, syscall.EAGAIN) {
+		return nil, fmt.Errorf("another process has locked %s, or a hard link to it: %w", name, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -192,6 +197,14 @@ type Counter = segment.Counter
 // NewCounter returns a counter. After Open, the caller must count all records, with one or more
 // counters, and then call Counted.
 func (s *Store) NewCounter() *Counter { return s.records.NewCounter() }
+
+// CheckCounts may be called before Counted. If a segment lacks some of the counted records, it returns an error that names the file.
+func (s *Store) CheckCounts() error {
+	if s.inEngine.Load() {
+		return nil
+	}
+	return s.records.CheckCounts()
+}
 
 // Counted must be called when all records are counted.
 func (s *Store) Counted() {
