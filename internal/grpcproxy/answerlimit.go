@@ -50,8 +50,8 @@ func (l *answerLimit) open(ctx context.Context, p *Proxy, path string, options .
 	return up, err
 }
 
-// openPreferring opens a stream, and returns it with the address of its member. If a preferred member is connected, the stream
-// goes to one.
+// openPreferring opens a stream, and returns it with the address of its member. If a preferred member is connected and not
+// silent, the stream goes to one.
 func (p *Proxy) openPreferring(ctx context.Context, desc *grpc.StreamDesc, path string, preferred func(member string) bool, options ...grpc.CallOption) (grpc.ClientStream, string, error) {
 	c := &choice{preferred: preferred}
 	up, err := p.conn.NewStream(withChoice(ctx, c), desc, path, options...)

@@ -37,20 +37,17 @@ type choice struct {
 	only      string                   // if set, the call fails unless this member is connected
 	preferred func(member string) bool // nil for all members
 	picked    string                   // set by the picker, unless only is set
-	outer     *choice                  // of the caller that repeats this call; may be nil
 }
 
-// avoids reports whether c or an outer choice does not prefer a member. c may be nil.
+// avoids reports whether a member is not preferred. c may be nil.
 func (c *choice) avoids(member string) bool {
-	return c != nil && (c.preferred != nil && !c.preferred(member) || c.outer.avoids(member))
+	return c != nil && c.preferred != nil && !c.preferred(member)
 }
 
 // choiceKey is the context key of a *choice.
 type choiceKey struct{}
 
-// withChoice returns a context with c. The wishes of an earlier choice in ctx still apply.
 func withChoice(ctx context.Context, c *choice) context.Context {
-	c.outer, _ = ctx.Value(choiceKey{}).(*choice)
 	return context.WithValue(ctx, choiceKey{}, c)
 }
 
@@ -91,8 +88,8 @@ func (c policyConn) UpdateState(s balancer.State) {
 	c.ClientConn.UpdateState(s)
 }
 
-// picker chooses the connected members in turn. It skips those that the call does not prefer, and then the silent ones, as long
-// as others remain. A silent member ranks above one that has refused the call, because it may only have a slow link.
+// picker chooses the connected members in turn. It skips the silent ones, and then those that the call does not prefer, as long
+// as others remain.
 type picker struct {
 	ready   []endpointsharding.ChildState
 	silence *silence
@@ -112,7 +109,7 @@ func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 		return p.ready[i].State.Picker.Pick(info)
 	}
 	child := p.at(p.nextTurn(info.Ctx, c))
-	for ; c != nil; c = c.outer {
+	if c != nil {
 		c.picked = addressOf(child)
 	}
 	result, err := child.State.Picker.Pick(info)
@@ -149,7 +146,7 @@ func (p *picker) nextTurn(ctx context.Context, c *choice) uint64 {
 
 // bestFrom returns the next turn of a member that suits a call best, beginning with first.
 func (p *picker) bestFrom(first uint64, c *choice) (best uint64) {
-	const isSilent, isAvoided, none = 1, 2, 4
+	const isAvoided, isSilent, none = 1, 2, 4
 	fewest := none
 	for turn := first; turn < first+uint64(len(p.ready)) && fewest > 0; turn++ {
 		member, flaws := addressOf(p.at(turn)), 0

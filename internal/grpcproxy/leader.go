@@ -2,6 +2,8 @@ package grpcproxy
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -25,4 +27,40 @@ func isNoLeader(err error) bool { return status.Convert(err).Message() == errs.N
 func (p *Proxy) seeksLeader(refused int) bool {
 	n := len(p.endpoints())
 	return n > 1 && refused < 2*n
+}
+
+const (
+	authenticatePath = "/etcdserverpb.Auth/Authenticate"
+	leasesPath       = "/etcdserverpb.Lease/LeaseLeases"
+)
+
+// refusalPause is the time between the attempts of a call that all members have refused, except for silent ones.
+const refusalPause = 250 * time.Millisecond
+
+// invokeLed makes a unary call with invoke. As in passing.send, a member without a leader refuses the call, and
+// the next member gets it. That is limited to methods that such a member refuses before they have any effect. After too many
+// refusals, the call waits at a member, or fails if its client requires a leader.
+//
+// A silent member may hang, or be the only way to a leader. While there is one, the attempts go on for up to patience.
+func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, request raw) (answer raw, err error) {
+	if !p.seeksLeader(0) || !quick[path] && path != authenticatePath && path != leasesPath {
+		return invoke(ctx, path, request)
+	}
+	led, began := withOwnTurn(requireLeader(ctx)), time.Now()
+	for refused := 0; p.seeksLeader(refused); refused++ {
+		if answer, err = invoke(led, path, request); !isNoLeader(err) {
+			return answer, err
+		}
+		if refused >= len(p.endpoints()) && time.Since(began) < patience && p.silence.anySilent() && !requiresLeader(ctx) {
+			sleep(ctx, refusalPause)
+			refused-- // an attempt for each member remains for the time when none is silent
+		}
+	}
+	return invoke(ctx, path, request)
+}
+
+// requiresLeader reports whether the client of a call requires a leader.
+func requiresLeader(ctx context.Context) bool {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	return slices.Index(md["hasleader"], "true") == 0
 }

@@ -276,28 +276,6 @@ func (p *Proxy) forward(ctx context.Context, md metadata.MD, path string, reques
 	return p.outward(path, answer)
 }
 
-// invokeLed makes a unary call with invoke. As in passing.send, a member without a leader refuses the call, and
-// the next member gets it. That is limited to methods that such a member refuses before they have any effect.
-func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, request raw) (answer raw, err error) {
-	if p.seeksLeader(0) && (quick[path] || path == authenticatePath || path == leasesPath) {
-		var refusers []string
-		c := &choice{preferred: func(member string) bool { return !slices.Contains(refusers, member) }}
-		led := withChoice(withOwnTurn(requireLeader(ctx)), c)
-		for p.seeksLeader(len(refusers)) {
-			if answer, err = invoke(led, path, request); !isNoLeader(err) {
-				return answer, err
-			}
-			refusers = append(refusers, c.picked)
-		}
-	}
-	return invoke(ctx, path, request)
-}
-
-const (
-	authenticatePath = "/etcdserverpb.Auth/Authenticate"
-	leasesPath       = "/etcdserverpb.Lease/LeaseLeases"
-)
-
 // bidi describes a stream of any kind: raw messages go both ways.
 var bidi = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,9 +20,10 @@ const compactPath = "/etcdserverpb.KV/Compact"
 
 // pausable is a fake member that answers all unary calls, unless it is paused.
 type pausable struct {
-	address string
-	paused  atomic.Bool
-	calls   atomic.Int64 // without health checks
+	address  string
+	paused   atomic.Bool
+	calls    atomic.Int64 // without health checks
+	refusals atomic.Int64 // the number of next calls that get "no leader"
 }
 
 // proxyOfPausables returns a rig when its proxy is connected to n members.
@@ -31,7 +33,9 @@ func proxyOfPausables(t *testing.T, n int) (r *rig, members []*pausable) {
 		m := &pausable{}
 		m.address = fakeMember(t, func(s grpc.ServerStream) error {
 			if path, _ := grpc.MethodFromServerStream(s); path != healthPath {
-				m.calls.Add(1)
+				if m.calls.Add(1); m.refusals.Add(-1) >= 0 {
+					return status.Error(errs.Status(errs.NoLeader))
+				}
 			}
 			if m.paused.Load() {
 				<-t.Context().Done() // an error at the deadline of the call would be an answer
@@ -134,11 +138,26 @@ func TestSilence_OtherMembersShareTheCalls(t *testing.T) {
 	}
 }
 
-// A member behind a slow link fails its checks, but answers.
+// The other members refuse calls while they elect a leader.
+func TestSilence_ARefusedCallAvoidsASilentMember(t *testing.T) {
+	t.Parallel()
+	r, members := proxyOfPausables(t, 2)
+	members[1].paused.Store(true)
+	callUntilAt(t, r, members[1], r.compact)
+	r.awaitSilent(members[1])
+	members[0].refusals.Store(3)
+	require.NoError(t, r.conn.Invoke(r.ctx, leasesPath, &etcdserverpb.LeaseLeasesRequest{}, &etcdserverpb.LeaseLeasesResponse{}))
+}
+
+// A member behind a slow link answers its checks late.
 func TestSilence_ASlowMemberGetsTheCallsThatAnotherRefuses(t *testing.T) {
 	t.Parallel()
 	slow := fakeMember(t, func(s grpc.ServerStream) error {
-		time.Sleep(checkAfter + checkTimeout)
+		if path, _ := grpc.MethodFromServerStream(s); path == healthPath {
+			time.Sleep(4 * checkTimeout)
+		} else {
+			time.Sleep(checkAfter + 2*checkTimeout)
+		}
 		return s.SendMsg(&etcdserverpb.PutResponse{})
 	})
 	leaderless := fakeMember(t, func(grpc.ServerStream) error { return status.Error(errs.Status(errs.NoLeader)) })
@@ -148,11 +167,9 @@ func TestSilence_ASlowMemberGetsTheCallsThatAnotherRefuses(t *testing.T) {
 	put := func() error {
 		return r.conn.Invoke(r.ctx, putPath, &etcdserverpb.PutRequest{Value: make([]byte, 100<<10)}, &etcdserverpb.PutResponse{})
 	}
-	for !r.p.silence.isSilent(slow) {
+	for range 3 { // the first check is overdue when the next call begins
 		require.NoError(t, put())
 	}
-	require.NoError(t, put())
-	require.NoError(t, r.conn.Invoke(r.ctx, authenticatePath, &etcdserverpb.AuthenticateRequest{}, &etcdserverpb.AuthenticateResponse{}))
 }
 
 func TestSilence_ChecksEndWithTheEndpoint(t *testing.T) {
@@ -167,4 +184,27 @@ func TestSilence_ChecksEndWithTheEndpoint(t *testing.T) {
 		defer r.p.silence.mu.Unlock()
 		return len(r.p.silence.mu.suspects) == 0
 	}, 30*time.Second, 10*time.Millisecond)
+}
+
+func TestSuspect_ALateAnswerRaisesTheLimitForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m suspect
+		check := func(took time.Duration) (silent bool) {
+			m.unanswered = new(atomic.Int64)
+			m.unanswered.Add(1)
+			began := time.Now()
+			require.True(t, m.beginRound(began))
+			synctest.Sleep(took)
+			silent = m.isSilent()
+			m.answered(began)
+			require.False(t, m.isSilent())
+			return silent
+		}
+		require.True(t, check(time.Second))
+		require.False(t, check(time.Millisecond))
+		require.False(t, check(2*time.Second))
+		synctest.Sleep(holdTime)
+		require.False(t, m.isSuspected())
+		require.True(t, check(time.Second))
+	})
 }
