@@ -199,6 +199,7 @@ type Counter = segment.Counter
 func (s *Store) NewCounter() *Counter { return s.records.NewCounter() }
 
 // CheckCounts may be called before Counted. If a segment lacks some of the counted records, it returns an error that names the file.
+// It checks nothing while records of format 2 are in the engine.
 func (s *Store) CheckCounts() error {
 	if s.inEngine.Load() {
 		return nil
