@@ -143,7 +143,7 @@ func (m *Member) checkDirectories() error {
 		if d.path == "" {
 			continue
 		}
-		if err := datadir.CheckPath(d.path); err != nil {
+		if err := datadir.CheckPath(d.path, m.config.directory()); err != nil {
 			return fmt.Errorf("%s: %w", d.flag, err)
 		}
 		if _, err := m.fs.List(d.path); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,11 +10,12 @@ import (
 )
 
 // CheckPath returns an error if an operator's path of a directory would not lead where it seems to: if it is a symbolic link without
-// a target, or if it has two meanings. It changes nothing, and ignores the errors that a use of the path reports well.
-func CheckPath(path string) error {
+// a target, or if it has two meanings. It changes nothing, and ignores the errors that a use of the path reports well. A link may
+// lead into the data directory dataDir, which the caller creates first.
+func CheckPath(path, dataDir string) error {
 	clean := filepath.Clean(path)
 	if target, err := os.Readlink(clean); err == nil {
-		if _, err := os.Stat(clean); os.IsNotExist(err) {
+		if _, err := os.Stat(clean); os.IsNotExist(err) && !leadsInto(clean, target, dataDir) {
 			return fmt.Errorf("%s is a symbolic link to %s, which does not exist", path, target)
 		}
 	}
@@ -25,6 +27,17 @@ func CheckPath(path string) error {
 		return nil
 	}
 	return fmt.Errorf("%s has \"..\" after a symbolic link, so it is not the same as %s: give a path without \"..\"", path, clean)
+}
+
+// leadsInto reports whether the target of a symbolic link names dir, or a path below it.
+func leadsInto(link, target, dir string) bool {
+	if !filepath.IsAbs(target) {
+		target = filepath.Join(filepath.Dir(link), target)
+	}
+	target, errTarget := filepath.Abs(target)
+	dir, errDir := filepath.Abs(dir)
+	below, err := filepath.Rel(dir, target)
+	return errors.Join(errTarget, errDir, err) == nil && filepath.IsLocal(below)
 }
 
 // hasContent reports whether a directory has more than a new file system.

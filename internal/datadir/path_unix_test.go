@@ -19,12 +19,13 @@ func TestCheckPath(t *testing.T) {
 	require.NoError(t, os.Symlink("real/x", "link"))
 	require.NoError(t, os.Symlink("nowhere", "dangling"))
 	for _, path := range []string{"new", "link", "link/new", "real/x/../data", "absent/../new", "..", "link/../used", "link/../prepared", "link/..x"} {
-		require.NoError(t, CheckPath(path), path)
+		require.NoError(t, CheckPath(path, path), path)
 	}
 	for _, path := range []string{"link/../data", "link/../new", "link/../hidden", "link/../../new/"} {
-		require.ErrorContains(t, CheckPath(path), path+` has ".." after a symbolic link`)
+		require.ErrorContains(t, CheckPath(path, path), path+` has ".." after a symbolic link`)
 	}
-	require.EqualError(t, CheckPath("dangling/"), "dangling/ is a symbolic link to nowhere, which does not exist")
+	require.EqualError(t, CheckPath("dangling/", "new"), "dangling/ is a symbolic link to nowhere, which does not exist")
+	require.NoError(t, CheckPath("dangling", "nowhere"), "the start creates the target")
 }
 
 func TestLock_InADeletedWorkingDirectory(t *testing.T) {

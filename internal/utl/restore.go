@@ -96,7 +96,7 @@ func (r *restore) check(ctx context.Context) error {
 		if dir == "" {
 			continue
 		}
-		if err := datadir.CheckPath(dir); err != nil {
+		if err := datadir.CheckPath(dir, r.dataDir); err != nil {
 			return &failure{exitError, fmt.Errorf("--%s: %w", flag, err)}
 		}
 		if err := r.checkEmpty(dir); err != nil {
