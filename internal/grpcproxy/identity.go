@@ -37,7 +37,7 @@ func originOf(conn *rpc.Conn, all each) *origin {
 		}
 		return ""
 	}
-	c.identity = identity{token: first("token"), authorization: first("authorization"), needsLeader: first("hasleader") == "true"}
+	c.identity = identity{token: first("token"), authorization: first("authorization"), needsLeader: needsLeader(c.metadata)}
 	c.identity.certificate, _ = conn.State().(string)
 	return c
 }

@@ -46,12 +46,13 @@ func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, requ
 	if !p.seeksLeader(0) || !quick[path] && path != authenticatePath && path != leasesPath {
 		return invoke(ctx, path, request)
 	}
+	md, _ := metadata.FromOutgoingContext(ctx)
 	led, began := withOwnTurn(requireLeader(ctx)), time.Now()
 	for refused := 0; p.seeksLeader(refused); refused++ {
 		if answer, err = invoke(led, path, request); !isNoLeader(err) {
 			return answer, err
 		}
-		if refused >= len(p.endpoints()) && time.Since(began) < patience && p.silence.anySilent() && !requiresLeader(ctx) {
+		if refused >= len(p.endpoints()) && time.Since(began) < patience && p.silence.anySilent() && !needsLeader(md) {
 			sleep(ctx, refusalPause)
 			refused-- // an attempt for each member remains for the time when none is silent
 		}
@@ -59,8 +60,5 @@ func (p *Proxy) invokeLed(ctx context.Context, invoke invoker, path string, requ
 	return invoke(ctx, path, request)
 }
 
-// requiresLeader reports whether the client of a call requires a leader.
-func requiresLeader(ctx context.Context) bool {
-	md, _ := metadata.FromOutgoingContext(ctx)
-	return slices.Index(md["hasleader"], "true") == 0
-}
+// needsLeader reports whether the metadata of a client requires a leader.
+func needsLeader(md metadata.MD) bool { return slices.Index(md["hasleader"], "true") == 0 }

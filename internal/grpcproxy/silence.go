@@ -16,7 +16,7 @@ import (
 const (
 	// checkAfter is how long a call may be unanswered before its member is checked. It is also the pause between checks.
 	checkAfter = 500 * time.Millisecond
-	// checkTimeout is how long a member may take to answer a check, unless it is known to be slow.
+	// checkTimeout is how long a member may take to answer a check. The rounds allow a slow member more; routineCheck does not.
 	checkTimeout = 500 * time.Millisecond
 
 	healthPath = "/grpc.health.v1.Health/Check"

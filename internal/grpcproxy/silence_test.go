@@ -57,7 +57,7 @@ func (r *rig) compact(ctx context.Context) error {
 }
 
 // callUntilAt repeats a call until the member has got one. A call to a paused member is given up.
-func callUntilAt(t *testing.T, r *rig, m *pausable, call func(context.Context) error) {
+func callUntilAt(t testing.TB, r *rig, m *pausable, call func(context.Context) error) {
 	t.Helper()
 	for before := m.calls.Load(); m.calls.Load() == before; {
 		require.NoError(t, r.ctx.Err())
@@ -68,8 +68,11 @@ func callUntilAt(t *testing.T, r *rig, m *pausable, call func(context.Context) e
 	}
 }
 
-func (r *rig) awaitSilent(m *pausable) {
+// pause pauses a member, and returns when the proxy has noticed that with a call.
+func (r *rig) pause(m *pausable, call func(context.Context) error) {
 	r.t.Helper()
+	m.paused.Store(true)
+	callUntilAt(r.t, r, m, call)
 	require.Eventually(r.t, func() bool { return r.p.silence.isSilent(m.address) }, 30*time.Second, 10*time.Millisecond)
 }
 
@@ -95,9 +98,7 @@ func TestSilence_CallsAvoidASilentMemberUntilItAnswers(t *testing.T) {
 			t.Parallel()
 			r, members := proxyOfPausables(t, 2)
 			m, once := members[1], func(ctx context.Context) error { return call(r, ctx) }
-			m.paused.Store(true)
-			callUntilAt(t, r, m, once)
-			r.awaitSilent(m)
+			r.pause(m, once)
 			for range 10 {
 				require.NoError(t, once(r.ctx))
 			}
@@ -112,9 +113,7 @@ func TestSilence_SilentMembersGetCallsIfNoOtherIsLeft(t *testing.T) {
 	t.Parallel()
 	r, members := proxyOfPausables(t, 2)
 	for _, m := range members {
-		m.paused.Store(true)
-		callUntilAt(t, r, m, r.compact)
-		r.awaitSilent(m)
+		r.pause(m, r.compact)
 	}
 	for _, m := range members {
 		callUntilAt(t, r, m, r.compact)
@@ -124,9 +123,7 @@ func TestSilence_SilentMembersGetCallsIfNoOtherIsLeft(t *testing.T) {
 func TestSilence_OtherMembersShareTheCalls(t *testing.T) {
 	t.Parallel()
 	r, members := proxyOfPausables(t, 3)
-	members[2].paused.Store(true)
-	callUntilAt(t, r, members[2], r.compact)
-	r.awaitSilent(members[2])
+	r.pause(members[2], r.compact)
 	const calls = 20
 	for a, b := int64(0), int64(0); a != calls/2 || b != calls/2; { // on a busy machine a check may time out
 		members[0].calls.Store(0)
@@ -142,9 +139,7 @@ func TestSilence_OtherMembersShareTheCalls(t *testing.T) {
 func TestSilence_ARefusedCallAvoidsASilentMember(t *testing.T) {
 	t.Parallel()
 	r, members := proxyOfPausables(t, 2)
-	members[1].paused.Store(true)
-	callUntilAt(t, r, members[1], r.compact)
-	r.awaitSilent(members[1])
+	r.pause(members[1], r.compact)
 	members[0].refusals.Store(3)
 	require.NoError(t, r.conn.Invoke(r.ctx, leasesPath, &etcdserverpb.LeaseLeasesRequest{}, &etcdserverpb.LeaseLeasesResponse{}))
 }
@@ -175,9 +170,7 @@ func TestSilence_ASlowMemberGetsTheCallsThatAnotherRefuses(t *testing.T) {
 func TestSilence_ChecksEndWithTheEndpoint(t *testing.T) {
 	t.Parallel()
 	r, members := proxyOfPausables(t, 2)
-	members[1].paused.Store(true)
-	callUntilAt(t, r, members[1], r.compact)
-	r.awaitSilent(members[1])
+	r.pause(members[1], r.compact)
 	require.NoError(t, r.p.SetEndpoints([]string{members[0].address}))
 	require.Eventually(t, func() bool {
 		r.p.silence.mu.Lock()

@@ -39,7 +39,7 @@ func (c *Counter) Add(r Revision, bytes int) {
 func (c *Counter) Close() error {
 	for i := range c.live {
 		c.set.parts[i].live.Add(c.live[i])
-		c.set.parts[i].counted.Add(c.live[i])
+		c.set.parts[i].atOpen.Add(c.live[i])
 	}
 	return c.set.drop()
 }
@@ -55,7 +55,7 @@ func (l *Log) CheckCounts() error {
 	s := l.hold()
 	defer s.drop() // the files are only read
 	for i := range s.parts {
-		if p := &s.parts[i]; p.counted.Load() > p.neededEnd()-headerBytes {
+		if p := &s.parts[i]; p.atOpen.Load() > p.neededEnd()-headerBytes {
 			return p.damaged(errIncomplete)
 		}
 	}

@@ -17,12 +17,12 @@ type file struct {
 	from   int64 // the lower bound of the records' main revisions
 	index  int64 // the offset of the index that Open has found; 0 if there was none
 
-	reads   vfs.File
-	sets    atomic.Int64 // the number of sets with the file
-	live    atomic.Int64 // bytes of the records that are still needed
-	counted atomic.Int64 // the part of live that Counters have added
-	gone    atomic.Bool  // the file was replaced, and is deleted once no set has it
-	waste   *waste
+	reads  vfs.File
+	sets   atomic.Int64 // the number of sets with the file
+	live   atomic.Int64 // bytes of the records that are still needed
+	atOpen atomic.Int64 // bytes of the needed records that Counters have found after Open
+	gone   atomic.Bool  // the file was replaced, and is deleted once no set has it
+	waste  *waste
 }
 
 // close closes the file, and queues it for deletion if it was replaced.
